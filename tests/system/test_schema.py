@@ -69,6 +69,8 @@ def known(http: httpx.Client, stored: Any) -> dict[str, list[Any]]:
         "network": names("/networks"),
         "bridge": names("/bridges"),
         "acl": acls,
+        "router": names("/routers"),
+        "direction": ["in"],
         "rule": [1],
         "port": ["web:eth0", *names("/ports")[:2], 80],
         "entity": ["acls/web", "networks/red-web"],

@@ -305,6 +305,42 @@ def test_a_forward_brings_its_rule_and_overrides_no_particular_one(open_office: 
         expect(button(page, "Delete rule 1 of ACL postgres")).to_be_in_viewport(ratio=0.99)
 
 
+def test_the_rule_of_a_forward_follows_it_and_goes_with_it(open_office: OpenOffice) -> None:
+    office = open_office()
+    page = office.page
+    show(page, "routers")
+    button(page, "Add port forward").click()
+    for mistake in ("79-81", "http"):
+        fill_form(page, {"Outside port": "22", "Target": DATABASE, "Target port": mistake})
+        expect(field(page, "Target port")).to_have_accessible_description(re.compile("one port number"))
+    submit_form(page, {"Target port": ""})
+    office.wait_until_open("provider", NAT_ADDRESS, 22)
+
+    change_with_form(page, "Change the forward of tcp port 22", {"Outside port": "2222"})
+    assert '{port: 2222, to: "db1:eth0:22"}' in office.run("vswitchctl export office")
+    office.wait_until_open("provider", NAT_ADDRESS, 2222)
+    change_with_form(page, "Change the forward of tcp port 2222", {"Target port": "23"})
+    assert re.findall(r"ports: (\d+), from: outside", office.run("vswitchctl export office")) == ["23"]
+    change_with_form(page, "Delete the forward of tcp port 2222", {})
+    office.expect_export()
+
+
+def test_the_bin_of_a_balanced_forward_deletes_only_its_target(open_office: OpenOffice) -> None:
+    forward = '    forwards: [{port: 70, to: ["web1:7", "app:7"]}]\n'
+    office = open_office((NAT_LINE_END, NAT_LINE_END + forward))
+    show(office.page, "routers/nat")
+    button(rows(office.page, "NAT").filter(has_text="app"), "Delete the forward of tcp port 70").click()
+    submit_form(office.page, {})
+    office.expect_export((', "app:7"', ""))
+
+
+def test_a_new_subnet_takes_the_fixed_addresses_along(open_office: OpenOffice) -> None:
+    office = open_office()
+    show(office.page, "networks")
+    change_with_form(office.page, "Change network db", {"Subnets": "10.9.0.0/24"})
+    assert office.run("vswitchctl export office") == office.text.replace("10.2.0.", "10.9.0.")
+
+
 def test_a_form_that_cannot_be_loaded_asks_for_a_reload(open_office: OpenOffice) -> None:
     page = open_office(expected=("ERR_FAILED",)).page
     page.route("**/form_dialog-*.js", lambda route: route.abort())
@@ -387,7 +423,7 @@ def test_a_new_deny_rule_comes_first_and_a_hidden_rule_is_reported(open_office: 
     button(page, "Add rule").click()
     fill_form(page, {"Action": "deny", "Protocol": "tcp", "Ports": "22", "Source": "Network"})
     fill_form(page, {"Source network": "web"})
-    expect(field(page, "Position")).to_have_value("0")
+    expect(field(page, "Position").locator(":checked")).to_have_text("1: before “allow in tcp 5432”")
     fill_form(page, {"Position": "3: last"})
     expect(preview(page)).to_contain_text("rule 3 of ACL 'postgres' (deny) has no effect")
     button(page, "Back").click()
@@ -408,9 +444,24 @@ def test_an_outdated_row_does_not_delete_another_rule(
     (tmp_path / "office.yaml").write_text(office.text)
     stack.apply(tmp_path / "office.yaml")
     button(page, "Delete rule 1 of ACL postgres").click()
-    expect(page.get_by_role("dialog")).to_contain_text("has changed since this view was read")
-    expect(button(page, "Apply")).to_have_count(0)
-    office.expect_export()
+    apply_and_keep(page)
+    office.expect_export((POSTGRES_RULE, ""))
+
+
+def test_a_form_keeps_its_input_and_its_place_when_someone_inserts_a_rule(open_office: OpenOffice) -> None:
+    ssh = POSTGRES_RULE.replace("5432", "22")
+    office = open_office((POSTGRES_RULE, POSTGRES_RULE + ssh), expected=(f"{FAILED_REQUEST}.*412",))
+    page = office.page
+    show(page, "acls")
+    button(page, "Change rule 2 of ACL postgres").click()
+    fill_form(page, {"Ports": "23", "Position": "1: before “allow in tcp 5432”"})
+    office.run("vswitchctl acl add postgres --from any --udp 69 --action deny")
+    button(page, "Preview the changes").click()
+    expect(page.get_by_role("alert")).to_contain_text("was changed while this form was open")
+    expect(field(page, "Position").locator(":checked")).to_have_text("2: before “allow in tcp 5432”")
+    submit_form(page, {})
+    rules = yaml.safe_load(office.run("vswitchctl export office"))["acls"]["postgres"]
+    assert [str(rule["ports"]).strip("[]") for rule in rules] == ["69", "23", "5432"]
 
 
 def test_an_undo_leaves_no_unconfirmed_change_behind(open_office: OpenOffice) -> None:

@@ -240,7 +240,7 @@ def _collect_status(
     intent = scope.intent
     health_replies = _query_peers(peers, scope.peer_names, "/health")
     part_replies = _query_peers(peers, scope.peer_names, "/topologies:parts")
-    health = [*host.health.views(), *_health_of_others(health_replies), *_never_connected(scope, host.name)]
+    health = [*host.health.views(), *health_of_others(health_replies), *_never_connected(scope, host.name)]
     # Skip the diagnostic checks of a host if the host or its switch is down, to avoid long timeouts.
     covered_hosts = {host.name, *scope.peer_names}
     findings = _diagnose(host, peers, scope, covered_hosts - _stopped_hosts(health))
@@ -281,7 +281,7 @@ def _silent_topologies(scope: _Scope, parts: Iterable[PartView], excused: Set[st
     return silent
 
 
-def _health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthView]:
+def health_of_others(replies: Mapping[str, Future[Reply]]) -> Iterator[HealthView]:
     for host, reply in replies.items():
         try:
             yield from parsed(reply, HealthView)

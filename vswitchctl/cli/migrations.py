@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -11,7 +10,6 @@ from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text
-from vswitchctl.model.entity_id import Section
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -21,7 +19,6 @@ if TYPE_CHECKING:
 COLUMNS = ("ID", "BEGAN", "VM", "FROM", "TO", "OUTCOME", "TOOK", "CONNECTIONS")
 STEP_COLUMNS = ("PHASE", "STEP", "AFTER", "")
 
-UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
 
 STEP_LABELS = {
     "coming": "VM detected on destination",
@@ -85,12 +82,7 @@ def migrations(
 
 
 def _is_of_vm(view: MigrationView, name_or_uuid: str) -> bool:
-    return name_or_uuid in (view.domain, _vm_name(view))
-
-
-def _vm_name(view: MigrationView) -> str:
-    """Return the libvirt name of a migrated VM, or its node name if only a UUID was recorded."""
-    return Section.NODES.name_of(view.entity) if UUID.fullmatch(view.domain) else view.domain
+    return name_or_uuid in (view.domain, view.vm_name)
 
 
 def _migration_row(view: MigrationView) -> Sequence[str]:
@@ -100,7 +92,7 @@ def _migration_row(view: MigrationView) -> Sequence[str]:
     return (
         view.id,
         _format_start(view),
-        _vm_name(view),
+        view.vm_name,
         view.from_host,
         view.to_host,
         _replace_hyphens(view.outcome),
@@ -111,8 +103,7 @@ def _migration_row(view: MigrationView) -> Sequence[str]:
 
 def _print_steps(view: MigrationView) -> None:
     title = (
-        f"migration of {_vm_name(view)} from {view.from_host} to "
-        f"{view.to_host}, started {_format_start(view)}"
+        f"migration of {view.vm_name} from {view.from_host} to {view.to_host}, started {_format_start(view)}"
     )
     reason = f" ({view.reason})" if view.reason else ""
     print_text(f"{title}: {_replace_hyphens(view.outcome)}{reason}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import socket
 import webbrowser
 from contextlib import suppress
 from pathlib import Path
@@ -37,6 +38,9 @@ IDLE_TIMEOUT = 2.0
 The daemon closes a connection after 5 idle seconds. A request that is sent at that moment fails.
 """
 
+FIRST_PORT = 8471
+"""A browser keeps unapplied edits for each port, so a restart should get the same port again."""
+
 PortOption = Annotated[
     int,
     typer.Option(
@@ -44,8 +48,8 @@ PortOption = Annotated[
         min=0,
         max=65535,
         help=(
-            "The TCP port on the loopback address at which to serve the web UI. The value 0 selects a free "
-            "port."
+            "The TCP port on the loopback address at which to serve the web UI. The value 0 selects the "
+            f"first free port from {FIRST_PORT}."
         ),
     ),
 ]
@@ -157,13 +161,7 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
             app, "127.0.0.1", port, lifespan="off", ws="none", log_level="error", timeout_graceful_shutdown=1
         )
     )
-    try:
-        listener = server.config.bind_socket()
-    except SystemExit as error:
-        raise Conflict(
-            f"port {port} on the loopback address is already in use", "choose another port with --port"
-        ) from error
-    listener.listen()  # Listen early, so that the browser's first connection is not refused.
+    listener = _listen(port)  # Listen early, so that the browser's first connection is not refused.
     origin = f"http://127.0.0.1:{publish(listener.getsockname()[1])}"
     print_lines((f"{origin}/ui/#key={key}", "Press Ctrl-C to stop the web UI."))
     wayland_display = os.environ.get("WAYLAND_DISPLAY")
@@ -174,6 +172,16 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
     # After Ctrl-C, uvicorn's `Server.shutdown` cancels the open requests and logs each one as an error.
     logging.getLogger("uvicorn.error").addFilter(lambda _: not server.should_exit)
     server.run(sockets=[listener])
+
+
+def _listen(port: int) -> socket.socket:
+    """Listen on a port of the loopback address, or on the first free one. Raise Conflict."""
+    for candidate in [port] if port else range(FIRST_PORT, 65536):
+        with suppress(OSError):
+            return socket.create_server(("127.0.0.1", candidate))
+    raise Conflict(
+        f"port {port} on the loopback address is already in use", "choose another port with --port"
+    )
 
 
 def _local_http_client(transport: httpx.AsyncBaseTransport) -> httpx.AsyncClient:

@@ -50,6 +50,10 @@ class TextKeys:
                 continue
         return None
 
+    def derive(self, purpose: str) -> str:
+        """Return a secret for another purpose, which reveals nothing about the key."""
+        return _derive(_cluster_key(self._members) or self._own_key(), purpose).hex()
+
     def check(self) -> None:
         """Raise OSError if `encrypt` would find its key unusable. No key is created."""
         if not _cluster_key(self._members) and self._own_file.exists():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -140,8 +141,47 @@ def test_a_concurrent_change_is_detected_and_merged(page: Page, site: Lab) -> No
     )
     assert "rolled back" in output
     expect(page.get_by_role("timer")).to_have_count(0)
+    expect(page.get_by_text("was not confirmed in time")).to_be_visible()
     expect(editor(page)).to_contain_text("5432")
     assert downloaded_text(page) == for_windows(COMMENTED + "# Only a comment is new.\n")
+
+
+@pytest.mark.usefixtures("commented")
+def test_a_comment_reaches_all_hosts_touches_no_flow_and_obeys_the_timer(page: Page, site: Lab) -> None:
+    hosts = ("hv1", "hv2", "hv3")
+
+    def read_texts() -> set[str]:
+        return {site.api(host, "/topologies/site:file")["text"] for host in hosts}
+
+    def read_ages() -> dict[tuple[object, ...], float]:
+        flows = site.api("hv1", "/flows?limit=10000")
+        own = [flow for flow in flows if not flow["idle_timeout"] and not flow["hard_timeout"]]
+        return {(flow["bridge"], flow["table"], flow["priority"], flow["match"]): flow["age"] for flow in own}
+
+    ages = read_ages()
+    began = time.monotonic()
+    noted = "# The firewall team owns this file.\n" + COMMENTED
+    show(page, "edit/site")
+    replace_text(page, noted)
+    button(preview(page), "Apply").click()
+    button(page, "Decide later").click()
+    until(lambda: read_texts() == {noted}, "all hosts have the comment")
+    elapsed = time.monotonic() - began
+    later = read_ages()
+    assert len(ages) > 100 and later.keys() == ages.keys() and min(later.values()) > elapsed - 1
+    refusal = site.output("hv3", "vswitchctl", "apply", str(site.file), "--yes", "--confirm", "1")
+    assert "only the text changed" in refusal and "--overwrite" in refusal
+
+    # Another host shortens the timer, by applying the same text.
+    site.file.write_text(noted)
+    site.output("hv2", "vswitchctl", "apply", str(site.file), "--yes", "--no-wait", "--confirm", "1")
+    until(lambda: read_texts() == {COMMENTED}, "the timer has removed the comment on all hosts")
+    page.reload()
+    expect(page.get_by_text("was not confirmed in time")).to_be_visible()
+    button(page, "Dismiss").click()
+    show(page, "history")
+    button(rows(page, "History").nth(1), "Diff").click()
+    expect(changed_lines(page, "added")).to_have_text(["# The firewall team owns this file."])
 
 
 @pytest.mark.usefixtures("commented")

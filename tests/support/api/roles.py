@@ -29,6 +29,11 @@ NIC = {"mac": "52:54:00:00:00:09"}
 
 TABLE = {
     "GET /map": Ask("/map", V, tenant=200),
+    "GET /map:ends": Ask("/map:ends?source=red1&to=red2", V, tenant=200),
+    "GET /health:objects": Ask("/health:objects", V, tenant=200),
+    "GET /topologies/{topology}/acls:users": Ask("/topologies/none/acls:users", V, 404),
+    "GET /topologies/{topology}/acls:place": Ask("/topologies/none/acls:place?acl=a&direction=in", V, 404),
+    "GET /topologies/{topology}/forwards:rules": Ask("/topologies/none/forwards:rules?router=r&to=a", V, 404),
     "POST /topologies:read": Ask("/topologies:read", V, body={"text": "name: x"}),
     "GET /topologies/{topology}:text": Ask("/topologies/shared:text", V),
     "GET /topologies/{topology}:file": Ask("/topologies/shared:file", O),

@@ -15,6 +15,11 @@ from vswitchctl.api.openapi import TAGS
 
 OPERATIONS = {
     "get_map": "GET /map",
+    "get_trace_ends": "GET /map:ends",
+    "get_object_health": "GET /health:objects",
+    "list_acl_users": "GET /topologies/{topology}/acls:users",
+    "get_rule_place": "GET /topologies/{topology}/acls:place",
+    "get_forward_rules": "GET /topologies/{topology}/forwards:rules",
     "get_caller": "GET /caller",
     "read_topology_text": "POST /topologies:read",
     "get_topology_text": "GET /topologies/{topology}:text",

@@ -21,8 +21,11 @@ from tests.support.fabrics import fabric, fat_tree, leaf_spine_links, ring, ring
 from tests.support.paths import TOPOLOGIES
 from tests.support.waiting import until
 from tests.support.web_ui_map import drawn, find_overlaps, item, wait_until_drawn
+from vswitchctl.diagnostics.health.objects import judge_objects
+from vswitchctl.model.state import intent as intent_state
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.migrations import MigrationView, Outcome
+from vswitchctl.model.views.object_health import SiteHealth
 from vswitchctl.model.views.top import TopView
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.topology.loading.plain_data import load_data
@@ -82,8 +85,10 @@ def fault(kind: str, entity: str, reason: str, **fields: Any) -> HealthView:
     return HealthView(topology=NAME, kind=kind, entity=entity, reason=reason, **defaults | fields)
 
 
-def report_from_other_hosts(page: Page, faults: list[HealthView]) -> None:
-    page.route("**/health?*", lambda route: route.fulfill(json=[view.model_dump() for view in faults]))
+def report_from_other_hosts(page: Page, api: ServedTls, faults: list[HealthView]) -> None:
+    intent = {NAME: intent_state.Stored(api.service.all[NAME].document.topology, 1, {})}
+    health = SiteHealth(objects=judge_objects(faults, intent, "hv1"), reports=faults, problems=())
+    page.route("**/health:objects?*", lambda route: route.fulfill(json=health.model_dump()))
 
 
 def tangle() -> dict[str, Any]:
@@ -334,14 +339,14 @@ def test_a_tenant_sees_only_its_own_endpoints_and_faults(api: ServedTls, open_ui
     expect(page.get_by_text("need a token that is not limited to a tenant")).to_be_visible()
 
 
-def test_dead_tunnels_mark_the_link_of_the_host_that_is_cut_off(open_ui: OpenUi) -> None:
+def test_dead_tunnels_mark_the_link_of_the_host_that_is_cut_off(api: ServedTls, open_ui: OpenUi) -> None:
     page = open_ui("map/physical")
     pairs = [pair for other in ("hv1", "hv2") for pair in ((other, "hv3"), ("hv3", other))]
     report_from_other_hosts(
-        page, [fault("tunnel", f"hosts/{b}", f"{a} lost {b}", host=a, name=b) for a, b in pairs]
+        page, api, [fault("tunnel", f"hosts/{b}", f"{a} lost {b}", host=a, name=b) for a, b in pairs]
     )
     wait_until_drawn(page, ".down", set(), {"br-3--fabric"})
-    assert drawn(page, ".degraded") == {"br-3", "fabric"}
+    assert drawn(page, ".degraded") == {"hv3", "br-3", "fabric", "red-3", "blue-3"}
     page.get_by_role("button", name="Collapse all").click()
     expect(page.locator(".map-link.down")).to_have_attribute("data-from", "host/hv3")
 
@@ -352,6 +357,7 @@ def test_a_missing_vlan_marks_the_cable_of_the_host_that_lacks_it(api: ServedTls
     pairs = [pair for other in ("hv1", "hv3") for pair in ((other, "hv2"), ("hv2", other))]
     report_from_other_hosts(
         page,
+        api,
         [
             fault("vlan", f"nodes/rack-br-{a}", "VLAN 102 is missing", host=a, name=f"102 to {b}")
             for a, b in pairs
@@ -365,7 +371,7 @@ def test_a_missing_vlan_marks_the_cable_of_the_host_that_lacks_it(api: ServedTls
 def test_a_stopped_dhcp_server_marks_its_network_and_its_host(api: ServedTls, open_ui: OpenUi) -> None:
     api.service.health_views = (fault("dhcp", "networks/red-lan", "dnsmasq is stopped"),)
     page = open_ui("map")
-    wait_until_drawn(page, ".down", {"red-lan"}, set())
+    wait_until_drawn(page, ".degraded", {"red-lan"}, set())
     show_map(page, "physical")
     wait_until_drawn(page, ".degraded", {"hv1"}, set())
 

@@ -53,16 +53,16 @@ def test_only_the_destination_can_take_back_its_verdict(open_ui: Callable[..., P
     expect(rows(page, "Traffic")).to_have_text([re.compile("blocked.*hv2.*now")])
     reports.pop()
     expect(rows(page, "Traffic")).to_have_text([re.compile(r"blocked.*hv2.*\d\d:\d\d$")])
-    expect(rows(page, "Traffic")).to_contain_text("outdated")
+    expect(rows(page, "Traffic")).to_contain_text("(generation 0)")
     reports.append(report("hv2", verdict="allowed", generation=1, line="web.yaml:7"))
     expect(rows(page, "Traffic").get_by_role("link")).to_have_text("web.yaml:7")
     expect(rows(page, "Traffic")).to_have_text([re.compile("allowed.*hv2.*now")])
 
 
 def test_a_path_that_cannot_be_traced_says_why(open_ui: Callable[..., Page]) -> None:
-    page = open_ui("path", expected=["status of 400.*/trace"])
+    page = open_ui("path", expected=["status of 400.*/(trace|map:ends)"])
     for source, protocol, message in (
-        ("10.30.1.11", "icmp", "Enter one of these names: three-hosts/blue-1, three-hosts/red-1"),
+        ("10.30.1.11", "icmp", "enter one of these names: three-hosts/blue-1, three-hosts/red-1"),
         ("203.0.113.9", "icmp", "no uplink leads to it"),
         ("red-1", "tcp", "Enter the destination port"),
         ("red-1", "arp", 'cannot trace the protocol "arp"'),

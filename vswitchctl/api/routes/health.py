@@ -8,10 +8,11 @@ from typing import Annotated
 from fastapi import Depends, Query, Request
 from fastapi.exceptions import RequestValidationError
 
-from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, in_thread
+from vswitchctl.api.dependencies import PREFIX, HostDep, TenantDep, WaitingDep, caller_of, in_thread
 from vswitchctl.api.fan_out import Peers, is_of_one, peers_of
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.object_health import read_site_health
 from vswitchctl.api.roles import access
 from vswitchctl.api.status import parse_successful_replies, read_status
 from vswitchctl.diagnostics.tracing.site_faults import HEALTH_TIMEOUT
@@ -19,6 +20,7 @@ from vswitchctl.model.health_parts import PARTS, PartKind
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.common import OR_LATER_VALUE
 from vswitchctl.model.views.health import HealthView
+from vswitchctl.model.views.object_health import SiteHealth
 from vswitchctl.model.views.status import StatusView
 
 router = noun_router("health")
@@ -60,6 +62,22 @@ def health(
 ) -> tuple[HealthView, ...]:
     """List the health of each part of the network, as the hosts observe it now."""
     return host.health.views(kinds, after_change=after_change, only_faults=faults)
+
+
+@router.get("/health:objects")
+@access(tenants=True)
+async def object_health(
+    request: Request,
+    tenant: TenantDep,
+    waiting: WaitingDep,
+    kinds: Annotated[Sequence[str], Depends(_kinds)],
+    faults: Annotated[bool, Query(description="Return only the objects that a fault concerns.")] = False,
+) -> SiteHealth:
+    """Return the health of the hosts, nodes, links, networks and other objects, and the root causes."""
+    host: Host = request.app.state.host
+    return await in_thread(
+        waiting, lambda: read_site_health(host, peers_of(request), tenant, kinds, only_faults=faults)
+    )
 
 
 @router.get("/status")

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from fastapi import Request
+from datetime import UTC, datetime
+from typing import Annotated
+
+from fastapi import Query, Request
 
 from vswitchctl.api.dependencies import InventoryDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.diagnostics.inventory.network_map import network_map
-from vswitchctl.model.views.map import NetworkMap
+from vswitchctl.diagnostics.inventory.trace_ends import choose_ends
+from vswitchctl.model.views.map import NetworkMap, TraceEnds
 from vswitchctl.model.views.tokens import CallerView
 
 router = noun_router("map")
@@ -22,9 +26,26 @@ def network_picture(request: Request, inventory: InventoryDep, everywhere: Every
     return network_map(inventory.details(everywhere=everywhere), request.app.state.host.name)
 
 
+@router.get("/map:ends")
+@access(tenants=True)
+def trace_ends(
+    inventory: InventoryDep,
+    source: Annotated[str, Query(description="A node, an interface or an IP address.")],
+    to: Annotated[str, Query(description="The destination, in the same forms.")],
+) -> TraceEnds:
+    """Choose the interfaces for a trace, if a node has several or if several tenants use an address."""
+    return choose_ends(network_map(inventory.details(everywhere=False), ""), source, to)
+
+
 @router.get("/caller")
 @access(tenants=True)
-async def caller(request: Request) -> CallerView:
+def caller(request: Request) -> CallerView:
     """Return the name, the role and the tenant with which the daemon handles your requests."""
     sender = caller_of(request)
-    return CallerView(name=sender.name, role=sender.role, tenant=str(sender.tenant or ""))
+    return CallerView(
+        name=sender.name,
+        role=sender.role,
+        tenant=str(sender.tenant or ""),
+        time=datetime.now(UTC),
+        draft_key=request.app.state.host.files.draft_key(sender.name),
+    )

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from functools import partial
+from itertools import chain
 from typing import Annotated, Literal
 
 import httpx
@@ -24,6 +25,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
+from vswitchctl.api.verify_findings import list_findings
 from vswitchctl.cluster.daemons.api_errors import error_from_problem, error_from_response
 from vswitchctl.errors import Unreachable, VswitchctlError
 from vswitchctl.model.state.hosts import PeerRequest
@@ -39,6 +41,7 @@ PROGRESS_SCHEMA = {
         "total": {"type": "integer"},
         "traces": {"type": "integer"},
         "result": {"anyOf": [{"$ref": "#/components/schemas/VerifyView"}, {"type": "null"}]},
+        "findings": {"type": "array", "items": {"type": "object"}},
     },
 }
 """The JSON schema of `VerifyProgress`, which is one line of the progress stream."""
@@ -154,9 +157,9 @@ def _verify_on_host(peers: Peers, host: str, request: Request) -> Iterator[Verif
 
 
 def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Generator[str]:
-    yield first.model_dump_json() + "\n"
     try:
-        for update in progress:
-            yield update.model_dump_json() + "\n"
+        for update in chain([first], progress):
+            findings = () if update.result is None else tuple(list_findings(update.result))
+            yield update.model_copy(update={"findings": findings}).model_dump_json() + "\n"
     except VswitchctlError as error:
         yield problem_of(error).model_dump_json() + "\n"

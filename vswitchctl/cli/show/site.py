@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from vswitchctl.cli.common.topology_argument import topology_name
 from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
+from vswitchctl.model.views.object_health import SiteHealth
 
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
@@ -67,12 +68,12 @@ class Site:
 
     @cached_property
     def health(self) -> HealthIndex:
-        return HealthIndex(self.client.health_if_known())
+        return HealthIndex(self.client.one("GET", "/health:objects", SiteHealth))
 
     @cached_property
     def host_health(self) -> HealthIndex:
         """Return the health of the hosts, without probing their VMs, VLANs and next hops."""
-        return HealthIndex(self.client.health_if_known(HOST_HEALTH_KINDS))
+        return HealthIndex(self.client.one("GET", "/health:objects", SiteHealth, kind=HOST_HEALTH_KINDS))
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
         """Fetch the objects at an API path such as '/networks' from the daemon, and cache them.

@@ -270,6 +270,8 @@ def _judge(host: str, group: TunnelGroup, echo: PingResult | None, is_cut_off: b
         if not is_cut_off and set(group.failed) <= set(group.relayed):
             health = Health.DEGRADED
             reason += ". Its traffic takes a detour through another host"
+        if is_cut_off and group.place == host:
+            view = partial(view, entity=Section.HOSTS.id(host))
         return view(
             severity=health,
             reason=reason,

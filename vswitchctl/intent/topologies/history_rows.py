@@ -6,7 +6,7 @@ A generation may also store a text, which is the topology file that was applied 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import pairwise
@@ -49,7 +49,7 @@ class StoredHistory:
     row: Any
     latest: int
     destroyed: int
-    rows: Mapping[int, Any]
+    rows: dict[int, Any]
 
     def fits(self, generation: int) -> bool:
         """Return whether the history is up to date with the topology's current version, `generation`.
@@ -80,9 +80,7 @@ class StoredHistory:
         """Return the row with the last text up to a generation, or None if the topology has had none."""
         if number not in self.rows:
             return None
-        for row in reversed(self.rows.values()):
-            if row.number > number:
-                continue
+        for row in (self.rows[earlier] for earlier in reversed(self.rows) if earlier <= number):
             if row.kind == "destroy":
                 break
             if _has_text(row):

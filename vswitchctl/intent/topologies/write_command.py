@@ -60,7 +60,13 @@ from vswitchctl.intent.topologies.prepared import Prepare, Prepared
 from vswitchctl.intent.topologies.row_decoding import row_sources, sources_of
 from vswitchctl.intent.topologies.row_diff import Operation, operations, revision_guard
 from vswitchctl.intent.topologies.rows import Part
-from vswitchctl.intent.topologies.text_rows import NO_TEXT, EncryptedText, has_digest, have_same_text, text_operations
+from vswitchctl.intent.topologies.text_rows import (
+    NO_TEXT,
+    EncryptedText,
+    has_digest,
+    have_same_text,
+    text_operations,
+)
 from vswitchctl.intent.topologies.upgrade_rows import change_as_written, upgrade_columns, with_keys_of
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import GenerationKind, Origin, Stored, Unconfirmed

@@ -77,3 +77,12 @@ class NetworkMap(View):
     host: str = Field(description="The host that sent this reply.")
     nodes: tuple[MapNode, ...]
     links: tuple[MapLink, ...]
+
+
+class TraceEnds(View):
+    """The values of `source` and `to` for a trace."""
+
+    source: str
+    to: str
+    topology: str = Field(description="The topology of the ends, if one of them is on the map.")
+    source_address: str = Field("", description="The address by which the source interface was selected.")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum
@@ -9,7 +10,10 @@ from typing import NamedTuple
 
 from pydantic import Field
 
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.common import TenantId, View
+
+_UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
 
 
 class Phase(StrEnum):
@@ -149,6 +153,11 @@ class MigrationView(View):
     def at(self, step: Step) -> int | None:
         """Return the milliseconds from the start of the migration to the completion of `step`, or None."""
         return next((completed.at_ms for completed in self.steps if completed.step is step), None)
+
+    @property
+    def vm_name(self) -> str:
+        """Return the libvirt name of the VM, or its node name if only a UUID was recorded."""
+        return Section.NODES.name_of(self.entity) if _UUID.fullmatch(self.domain) else self.domain
 
     @property
     def open(self) -> bool:

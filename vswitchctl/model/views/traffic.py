@@ -35,6 +35,9 @@ class ObservedTraffic(View):
     reason: str = Field("", description="An explanation of the verdict, if no rule decides.")
     brief: str = Field("", description="The reason for the drop without its place, if that is shorter.")
     unmatched: bool = Field(False, description="True if the ACLs block the packet because no rule matches.")
+    trace_source: str = Field("", description="The `source` with which a trace repeats this traffic.")
+    trace_to: str = Field("", description="The `to` of that trace, which is the destination before any NAT.")
+    trace_port: int | None = Field(None, description="The `port` of that trace.")
     count: int = Field(0, description="The number of tracked connections, or the number of dropped packets.")
 
 

@@ -437,6 +437,14 @@ class VerifyView(View):
         return any(check.status == "unproven" and check.lost for check in self.isolation)
 
 
+class VerifyFinding(View):
+    """A sentence about the result. The verification has failed if one has the severity 'failed'."""
+
+    severity: str
+    reason: str
+    remedy: str = ""
+
+
 class VerifyProgress(View):
     """The progress of a verification.
 
@@ -449,6 +457,7 @@ class VerifyProgress(View):
     total: int
     traces: int = 0
     result: VerifyView | None = None
+    findings: tuple[VerifyFinding, ...] = ()
 
 
 class VerifyRequest(View):

@@ -125,7 +125,7 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
             macs=counted(after.macs, "MAC address", "MAC addresses"),
         )
         message = (
-            f"the migration of {after.domain} reached this step {new_step.at_ms} ms after its start: {text}"
+            f"the migration of {after.vm_name} reached this step {new_step.at_ms} ms after its start: {text}"
         )
         yield NewEvent(
             PHASE_EVENT_KINDS[new_step.phase],
@@ -136,7 +136,7 @@ def migration_events(former: MigrationView | None, after: MigrationView) -> Iter
         )
     if after.reason and (former is None or not former.reason):
         message = (
-            f"the migration of {after.domain} from host {after.from_host} to host {after.to_host} failed: "
+            f"the migration of {after.vm_name} from host {after.from_host} to host {after.to_host} failed: "
             f"{after.reason}"
         )
         yield NewEvent(

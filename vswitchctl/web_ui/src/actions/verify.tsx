@@ -10,93 +10,14 @@ import { ProblemList, type ProblemItem } from "../views/problems";
 import { startTask, type Task } from "./tasks";
 
 type Result = Schemas["VerifyView"];
-type Update = { done: number; total: number; result: Result | null } | Schemas["Problem"];
+type Update =
+  { done: number; total: number; result: Result | null; findings: ProblemItem[] } | Schemas["Problem"];
 
-function describeIsolation({
-  tenant,
-  other,
-  status,
-  routers,
-  mirrors = [],
-  counterexample,
-  reason,
-}: Schemas["IsolationView"]): string {
-  if (status === "false") return `Tenant ${tenant} reaches tenant ${other}: ${counterexample?.sentence}`;
-  if (status === "unproven")
-    return `The isolation of tenant ${tenant} from tenant ${other} is not proven${reason ? `: ${reason}` : ""}.`;
-  const connections = [...routers.map((router) => `router ${router}`), ...mirrors];
-  return `The topology connects tenant ${tenant} to tenant ${other}: ${connections.join("; ")}`;
-}
+const isFailure = ({ severity }: ProblemItem) => severity === "failed";
 
-const breaksIsolation = ({ status, lost }: Schemas["IsolationView"]) =>
-  status === "false" || (status === "unproven" && lost > 0);
-
-const describeUnknown = ({ reason, remedy }: Schemas["UnknownView"]) => ({
-  reason: `Not proven: ${reason}.`,
-  remedy,
-});
-
-function describeAssertion({ text, line, status, reason, assumption }: Schemas["AssertionView"]): string {
-  const title = `The assertion "${text}"${line ? ` (${line})` : ""}`;
-  if (assumption) return `${title} holds, assuming that ${assumption}.`;
-  if (status === "holds") return `${title} holds.`;
-  return `${title} ${status === "broken" ? "is broken" : "cannot be decided"}: ${reason}`;
-}
-
-/** Return the reasons why the verification fails. They correspond to the property `VerifyView.holds`. */
-function failuresOf(result: Result): ProblemItem[] {
-  const { beyond } = result.proof;
-  const failures: { reason: string; remedy?: string }[] = [
-    ...result.assertions
-      .filter(({ status }) => status !== "holds")
-      .map((assertion) => ({ reason: describeAssertion(assertion), remedy: assertion.remedy })),
-    ...result.differences.map(({ source, to, traffic, found, expected, reason, line }) => ({
-      reason: `${source} → ${to} (${traffic}): ${found}`,
-      remedy: `The topology ${expected ? "allows" : "forbids"} this traffic: ${reason}${line ? ` (${line})` : ""}`,
-    })),
-    ...result.isolation.filter(breaksIsolation).map((check) => ({ reason: describeIsolation(check) })),
-    ...result.unknowns.filter(({ kind }) => kind !== "limit").map(describeUnknown),
-    ...result.blocked.map(({ fault, pairs }) => ({
-      ...fault,
-      reason: `A fault blocks ${count(pairs.length, "pair")}: ${fault.reason}`,
-    })),
-    ...result.protections.failed,
-    ...result.mirror_ports.map((port) => ({
-      reason: `A mirror that vswitchctl does not manage sends packets to ${port}.`,
-    })),
-    ...(beyond ? [{ reason: `${count(beyond, "packet")} could not be traced to the end.` }] : []),
-  ];
-  return failures.map(({ reason, remedy }) => ({ severity: "failed", reason, remedy }));
-}
-
-function remarksOf(result: Result): ProblemItem[] {
-  return [
-    ...result.assertions
-      .filter(({ status }) => status === "holds")
-      .map((assertion) => ({
-        severity: "holds",
-        reason: describeAssertion(assertion),
-        remedy: assertion.description,
-      })),
-    ...result.unknowns
-      .filter(({ kind }) => kind === "limit")
-      .map((unknown) => ({ severity: "unproven", ...describeUnknown(unknown) })),
-    ...result.proof.unproven.map((reason) => ({ severity: "unproven", reason })),
-    ...result.other_faults.map(({ reason, remedy }) => ({ severity: "warning", reason, remedy })),
-    ...result.isolation
-      .filter((check) => check.status !== "holds" && !breaksIsolation(check))
-      .map((check) => ({ severity: check.status, reason: describeIsolation(check) })),
-    ...result.assumptions.map(({ text, entities }) => ({
-      severity: "assumed",
-      reason: text,
-      remedy: entities.join(", "),
-    })),
-  ];
-}
-
-function Report({ result }: { result: Result }) {
+function Report({ result, findings }: { result: Result; findings: ProblemItem[] }) {
   const { proof, isolation } = result;
-  const failures = failuresOf(result);
+  const failures = findings.filter(isFailure);
   const provenCount = isolation.filter(({ status }) => status === "holds").length;
   return (
     <>
@@ -117,7 +38,7 @@ function Report({ result }: { result: Result }) {
           ],
         ]}
       />
-      <ProblemList items={remarksOf(result)} />
+      <ProblemList items={findings.filter((finding) => !isFailure(finding))} />
     </>
   );
 }
@@ -134,8 +55,8 @@ async function verify(task: Task, topology: string, source?: string): Promise<vo
   )) {
     if ("detail" in update) throw new ApiError(update.status, update.detail, update.remedy);
     if (update.result) {
-      task.content.value = <Report result={update.result} />;
-      if (failuresOf(update.result).length) throw new Error("The verification failed.");
+      task.content.value = <Report result={update.result} findings={update.findings} />;
+      if (update.findings.some(isFailure)) throw new Error("The verification failed.");
       return;
     }
     task.content.value = (

@@ -41,7 +41,7 @@ export function storeToken(secret: string): void {
   token.value = secret;
 }
 
-/** Forget the token and reload. The browser asks first if the reload would lose edits or abort an action. */
+/** Forget the token and reload. The browser asks first if the reload would abort an action. */
 export function logOut(): void {
   sessionStorage.removeItem(TOKEN_ITEM);
   location.reload();
@@ -73,7 +73,9 @@ async function send(request: Request): Promise<Response> {
   if (response.ok) return response;
   const problem: Partial<Schemas["Problem"]> = await response.json().catch(() => ({}));
   const detail = problem.detail || problem.title || response.statusText;
-  const error = new ApiError(response.status, detail, problem.remedy, problem.findings);
+  // These remedies are meant for programs and for the command line.
+  const isForOthers = response.status === 401 || problem.remedy?.includes("/openapi.json");
+  const error = new ApiError(response.status, detail, isForOthers ? "" : problem.remedy, problem.findings);
   if (response.status === 401 && secret === token.peek()) {
     refusal.value = error.message;
     storeToken("");

@@ -21,7 +21,7 @@ const STATES: [Tone, string[]][] = [
       "bypasses",
       "unproven",
       "rolled-back",
-      "at risk",
+      "at-risk",
       "waiting",
     ],
   ],

@@ -6,6 +6,7 @@ import { yaml } from "@codemirror/lang-yaml";
 import { bracketMatching, foldGutter, foldKeymap } from "@codemirror/language";
 import { type Diagnostic, lintGutter, setDiagnostics } from "@codemirror/lint";
 import { searchKeymap } from "@codemirror/search";
+import { Transaction } from "@codemirror/state";
 import {
   EditorView,
   highlightActiveLine,
@@ -17,6 +18,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { codeTheme } from "./code_theme";
 import { completeFromSchema, type JsonSchema } from "./completion";
 import type { Finding } from "./files";
+import { listChanges } from "./text_changes";
 
 interface Props {
   text: string;
@@ -96,8 +98,9 @@ export function CodeEditor(props: Props) {
   useLayoutEffect(() => {
     const view = editor.current;
     if (!view || view.state.doc.toString() === text) return;
-    const anchor = Math.min(view.state.selection.main.head, text.length);
-    view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: text }, selection: { anchor } });
+    // The user has not typed this, so undo must not take it back.
+    const changes = listChanges(view.state.doc.toString(), text);
+    view.dispatch({ changes, annotations: Transaction.addToHistory.of(false) });
   }, [text]);
 
   useLayoutEffect(() => {
@@ -109,6 +112,8 @@ export function CodeEditor(props: Props) {
       message: remedy ? `${message}; ${remedy}` : message,
     }));
     view.dispatch(setDiagnostics(view.state, diagnostics));
+    // The list of the findings takes its room from the editor.
+    if (view.hasFocus) view.dispatch({ effects: EditorView.scrollIntoView(view.state.selection.main.head) });
   }, [findings]);
 
   useLayoutEffect(() => {

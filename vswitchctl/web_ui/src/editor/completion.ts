@@ -102,9 +102,22 @@ function valueOptions(schemas: JsonSchema[], path: readonly unknown[], document:
   const constants = schemas.flatMap((schema) =>
     schema.type === "boolean" ? [true, false] : (schema.enum ?? schema.const ?? []),
   );
-  const section = document.get(SECTION_BY_KEY.get(nameOf(path.findLast(isPair))));
-  const names = isMap(section) || isSeq(section) ? section.items.map(nameOf) : [];
+  const names = listNames(document, nameOf(path.findLast(isPair)));
   return [...constants, ...names].map((value) => ({ label: String(value) }));
+}
+
+/** Return the names in the file to which a key can refer. */
+function listNames(document: Document, key: string): string[] {
+  const namesAt = (...path: unknown[]) => {
+    const section = document.getIn(path);
+    return isMap(section) || isSeq(section) ? section.items.map(nameOf) : [];
+  };
+  const nodes = namesAt("nodes");
+  const ends = nodes.flatMap((node) => namesAt("nodes", node, "interfaces").map((name) => `${node}:${name}`));
+  if (key === "bridge") return nodes.filter((node) => document.getIn(["nodes", node, "kind"]) === "bridge");
+  if (key === "ends")
+    return [...nodes.filter((node) => !document.hasIn(["nodes", node, "interfaces"])), ...ends];
+  return key === "members" || key === "interface" ? ends : namesAt(SECTION_BY_KEY.get(key));
 }
 
 function nameOf(node: unknown): string {

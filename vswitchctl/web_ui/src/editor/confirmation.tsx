@@ -6,7 +6,7 @@ import { api } from "../api/client";
 import { Notice } from "../components";
 import { status } from "../state/health";
 import { refresh } from "../state/resource";
-import { isOperator } from "../state/session";
+import { clockOffset, isOperator } from "../state/session";
 import { Failure, useTask } from "./feedback";
 
 interface Props {
@@ -39,7 +39,7 @@ export function Confirmation({ topology, generation, deadline, onConfirmed, chil
     const timer = setInterval(() => setNow(Date.now()), 1000);
     return () => clearInterval(timer);
   }, []);
-  const seconds = Math.floor((Date.parse(deadline) - now) / 1000);
+  const seconds = Math.floor((Date.parse(deadline) - now - clockOffset.value) / 1000);
 
   async function confirm() {
     const request = { params: { path: { topology } }, headers: { "If-Match": `"${generation}"` } };

@@ -1,8 +1,7 @@
-/** Edits that are not applied yet. They outlive a visit to another view, and are never written to disk. */
+/** Edits that are not applied yet. The browser stores them under a key that only their author gets. */
 
 import { signal } from "@preact/signals";
-import { applyPatch, diffLines, structuredPatch } from "diff";
-import { token } from "../api/client";
+import { messageOf, type Schemas } from "../api/client";
 import type { AppliedFile, TextFile } from "./files";
 
 export interface Draft extends TextFile {
@@ -12,14 +11,54 @@ export interface Draft extends TextFile {
   isOwnFile?: boolean;
 }
 
-export const drafts = signal<ReadonlyMap<string, Draft>>(new Map());
+/** The length of an initialization vector for AES-GCM (NIST SP 800-38D, section 8.2). */
+const IV_BYTES = 12;
 
-// The next user of this browser tab may lack the role to read the text.
-token.subscribe(() => (drafts.value = new Map()));
+export const drafts = signal<ReadonlyMap<string, Draft>>(new Map());
+/** The reason why the browser has not stored the last edit, or "". */
+export const storageError = signal("");
+
+let prefix = "";
+let key: Promise<CryptoKey>;
+/** The writes are queued, so that the last edit wins. */
+let writing = Promise.resolve();
+
+const listItems = () => Object.keys(localStorage).filter((item) => item.startsWith(prefix));
 
 addEventListener("beforeunload", (event) => {
-  if (drafts.value.size) event.preventDefault();
+  if (drafts.value.size && storageError.value) event.preventDefault();
 });
+
+export async function loadDrafts({ name, draft_key: secret = "" }: Schemas["CallerView"]): Promise<void> {
+  prefix = `vswitchctl.draft/${name}/`;
+  const bytes = Uint8Array.from(secret.match(/../g) ?? [], (digits) => parseInt(digits, 16));
+  // A page that is served without TLS from another computer has no `crypto.subtle`.
+  key = (async () => crypto.subtle.importKey("raw", bytes, "AES-GCM", false, ["encrypt", "decrypt"]))();
+  key.catch((error) => (storageError.value = messageOf(error)));
+  const loaded = new Map<string, Draft>();
+  for (const item of listItems()) {
+    try {
+      const stored = Uint8Array.from(localStorage.getItem(item)!, (character) => character.charCodeAt(0));
+      const cipher = { name: "AES-GCM", iv: stored.slice(0, IV_BYTES) };
+      const plain = await crypto.subtle.decrypt(cipher, await key, stored.slice(IV_BYTES));
+      loaded.set(item.slice(prefix.length), JSON.parse(new TextDecoder().decode(plain)));
+    } catch {
+      continue; // The item belongs to another site that was once served at this address.
+    }
+  }
+  drafts.value = loaded;
+}
+
+async function store(topology: string): Promise<void> {
+  const draft = drafts.peek().get(topology);
+  if (!draft) return localStorage.removeItem(prefix + topology);
+  const iv = crypto.getRandomValues(new Uint8Array(IV_BYTES));
+  const plain = new TextEncoder().encode(JSON.stringify(draft));
+  const encrypted = new Uint8Array(await crypto.subtle.encrypt({ name: "AES-GCM", iv }, await key, plain));
+  const characters = [...iv, ...encrypted].map((byte) => String.fromCharCode(byte));
+  localStorage.setItem(prefix + topology, characters.join(""));
+  storageError.value = "";
+}
 
 export function setDraft(topology: string, draft: Draft | undefined) {
   const changed = new Map(drafts.value);
@@ -27,30 +66,14 @@ export function setDraft(topology: string, draft: Draft | undefined) {
     changed.set(topology, draft);
   else changed.delete(topology);
   drafts.value = changed;
+  // A burst of keys needs only one write.
+  writing = writing
+    .then(() => (drafts.peek().get(topology) === changed.get(topology) ? store(topology) : undefined))
+    .catch((error) => void (storageError.value = messageOf(error)));
 }
 
-/** Repeat the edits of a draft in a newer text. Throws an error if both changed the same place. */
-export function mergeDraft(draft: Draft, current: AppliedFile): Draft {
-  const text = applyPatch(
-    current.text,
-    structuredPatch("", "", draft.base?.text ?? "", draft.text, "", "", { context: 2 }),
-  );
-  if (text === false) {
-    throw new Error(
-      "The changes cannot be merged, because they affect the same part of the file. Keep your text or discard your edits.",
-    );
-  }
-  return { ...draft, text, base: current };
-}
-
-/** Return the line of `after` to which a line of `before` has moved. */
-export function followLine(line: number, before: string, after: string): number {
-  let oldLine = 1;
-  let newLine = 1;
-  for (const { added, removed, count } of diffLines(before, after)) {
-    if (!added && line < oldLine + count) return removed ? newLine : newLine + line - oldLine;
-    if (!added) oldLine += count;
-    if (!removed) newLine += count;
-  }
-  return newLine;
+export async function removeDrafts(): Promise<void> {
+  drafts.value = new Map();
+  await writing;
+  for (const item of listItems()) localStorage.removeItem(item);
 }

@@ -7,11 +7,11 @@ import { saveFile, sleep } from "../api/streams";
 import { Badge, Loading, Notice, View } from "../components";
 import { count } from "../format";
 import { topologies } from "../state/inventory";
-import { useQuery } from "../state/resource";
+import { revision, useQuery } from "../state/resource";
 import { href, navigate, route } from "../state/router";
 import { CodeEditor } from "./code_editor";
 import type { JsonSchema } from "./completion";
-import { type Draft, drafts, followLine, mergeDraft, setDraft } from "./drafts";
+import { type Draft, drafts, setDraft, storageError } from "./drafts";
 import { Failure, useTask } from "./feedback";
 import {
   type AppliedFile,
@@ -19,13 +19,13 @@ import {
   checkText,
   encodeText,
   type Finding,
-  hasChanged,
   loadFile,
   loadStarter,
   readLocalFile,
 } from "./files";
 import { proposeOwnFile, proposeText } from "./proposals";
 import { ReviewDialog } from "./review_dialog";
+import { followLine, mergeTexts } from "./text_changes";
 
 const CHECK_DELAY_MS = 500;
 const MAX_LISTED_FINDINGS = 200;
@@ -52,6 +52,7 @@ export function Editor() {
 
 function TopologyEditor({ name, generation }: { name: string; generation: number | undefined }) {
   const query = useQuery(async () => (generation ? loadFile(name) : undefined), [generation]);
+  useEffect(() => void (query.error && query.reload()), [revision.value]);
   const applied = generation ? query.data : undefined;
   const isNew = name === NEW_TOPOLOGY;
   const starter = useQuery(async () => (isNew ? loadStarter() : undefined), []);
@@ -61,12 +62,20 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   const appliedName = useRef(name);
   const fileInput = useRef<HTMLInputElement>(null);
   const task = useTask();
-  const isOutdated = draft?.base && (!generation || (applied && hasChanged(draft.base, applied)));
+  const isOutdated =
+    draft?.base && (!generation || (applied && draft.base.generation !== applied.generation));
+  // The reply to an apply can get lost, so a draft also ends when its text turns out to be stored.
+  useEffect(() => {
+    if (isOutdated && draft.text === applied?.text) setDraft(name, undefined);
+  }, [applied]);
+  const names = new Set([...(topologies.data.value ?? []).map((view) => view.name), ...drafts.value.keys()]);
+  names.delete(NEW_TOPOLOGY);
 
   async function openFile(input: HTMLInputElement) {
     const file = input.files?.[0];
     input.value = ""; // Otherwise, choosing the same file again would cause no event.
-    if (file) setDraft(name, { ...(await readLocalFile(file)), base: applied, isOwnFile: true });
+    if (!file || (draft && !confirm(`Replace your edits with the file ${file.name}?`))) return;
+    setDraft(name, { ...(await readLocalFile(file)), base: applied, isOwnFile: true });
   }
   function finishApply(topology: string) {
     appliedName.current = topology;
@@ -84,8 +93,8 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
         value={name}
         onChange={(event) => navigate(href(["edit", event.currentTarget.value]))}
       >
-        {topologies.data.value?.map((view) => (
-          <option value={view.name}>{view.name}</option>
+        {[...names].map((other) => (
+          <option value={other}>{other}</option>
         ))}
         <option value={NEW_TOPOLOGY}>New topology</option>
       </select>
@@ -113,6 +122,9 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   return (
     <View fill title="Editor" actions={actions}>
       <Failure error={task.error || query.error || starter.error} />
+      {draft && storageError.value && (
+        <Notice tone="warn">A reload would lose your edits, so download them: {storageError.value}</Notice>
+      )}
       {isOutdated && !reviewed && <Conflict name={name} draft={draft} applied={applied} />}
       {applied && !applied.original && shown?.file === applied.file && (
         <Notice tone="info">
@@ -149,27 +161,25 @@ function Conflict({
   draft: Draft;
   applied: AppliedFile | undefined;
 }) {
-  const task = useTask();
+  const merge = (base: AppliedFile) =>
+    setDraft(name, { ...draft, text: mergeTexts(draft.base?.text ?? "", draft.text, base.text), base });
   return (
-    <>
-      <Notice tone="warn">
-        <div class="notice-actions">
-          <span>
-            Topology {name} was {applied ? "changed" : "destroyed"} while you were editing. Applying your text
-            would undo that change.
-          </span>
-          {applied && (
-            <button class="small" onClick={() => task.run(() => setDraft(name, mergeDraft(draft, applied)))}>
-              Merge both changes
-            </button>
-          )}
-          <button class="small" onClick={() => setDraft(name, { ...draft, base: applied })}>
-            Keep my text
+    <Notice tone="warn">
+      <div class="notice-actions">
+        <span>
+          Topology {name} was {applied ? "changed" : "destroyed"} while you were editing. Applying your text
+          would undo that change.
+        </span>
+        {applied && (
+          <button class="small" onClick={() => merge(applied)}>
+            Merge both changes
           </button>
-        </div>
-      </Notice>
-      <Failure error={task.error} />
-    </>
+        )}
+        <button class="small" onClick={() => setDraft(name, { ...draft, base: applied })}>
+          Keep my text
+        </button>
+      </div>
+    </Notice>
   );
 }
 
@@ -192,6 +202,9 @@ function Workspace({
     },
     [file, text],
   );
+  useEffect(() => {
+    for (const request of [check, schema]) if (request.error) request.reload();
+  }, [revision.value]);
   const findings = check.data?.text === text ? check.data.findings : undefined;
   const errors = findings?.filter((finding) => finding.severity === "error").length;
 
@@ -222,7 +235,10 @@ function Workspace({
           {drafts.value.has(name) && (
             <>
               <Badge tone="warn">not applied</Badge>
-              <button class="small" onClick={() => setDraft(name, undefined)}>
+              <button
+                class="small"
+                onClick={() => confirm("Discard your edits?") && setDraft(name, undefined)}
+              >
                 Discard the edits
               </button>
             </>

@@ -118,9 +118,4 @@ export async function checkText({ file, text }: Pick<TextFile, "file" | "text">,
   return { document: reply.document, findings: [...reply.findings, ...reply.notes] };
 }
 
-/** Return whether a topology has changed. A change of comments does not create a generation. */
-export function hasChanged(base: AppliedFile, current: AppliedFile): boolean {
-  return base.generation !== current.generation || (base.original && base.text !== current.text);
-}
-
 export const baseName = (file: string) => file.slice(file.lastIndexOf("/") + 1);

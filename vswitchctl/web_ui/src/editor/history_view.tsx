@@ -62,7 +62,7 @@ export function History() {
     </button>
   );
   return (
-    <View fill title="History" subtitle="The last 50 generations of each topology" actions={undo}>
+    <View fill title="History" subtitle="The last 50 changes of each topology" actions={undo}>
       <Failure error={error} />
       <Table
         fill
@@ -114,8 +114,12 @@ function generationCell({ generation, kind, current, confirm_by: deadline }: Cha
 function ChangeDialog({ change: { topology, generation }, onClose }: { change: Change; onClose(): void }) {
   const { data, error } = useQuery(async () => {
     const history = await loadHistory(topology);
-    const previous = history.find((entry) => entry.generation === generation - 1 && entry.kind !== "destroy");
-    return Promise.all([previous && loadFile(topology, previous.generation), loadFile(topology, generation)]);
+    const previous = history.findLast((entry) => entry.generation < generation);
+    const hasText = previous && previous.kind !== "destroy";
+    return Promise.all([
+      hasText ? loadFile(topology, previous.generation) : undefined,
+      loadFile(topology, generation),
+    ]);
   }, []);
   const [before, after] = data ?? [];
   const footer = after && (

@@ -8,6 +8,9 @@ import { Failure } from "./feedback";
 /** The dialog is not a child of its button, because a live table may remove the button's row. */
 export const openDialog = signal<VNode | null>(null);
 
+/** The error of an apply whose dialog was closed before the reply arrived. */
+export const unseenFailure = signal("");
+
 export function closeDialog() {
   openDialog.value = null;
 }

@@ -15,6 +15,10 @@ type Traffic = Omit<Schemas["TrafficChange"], "ports">;
 export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   const { declared, impact, interruptions } = plan;
   const traffic = declared?.traffic ?? declared?.partial_traffic ?? [];
+  const { today, later, hidden } = Object.groupBy(traffic, (change) => {
+    if (change.new_subnet) return "hidden";
+    return change.absent_vm ? "later" : "today";
+  });
   const notCompared = declared?.not_compared ?? [];
   const lists = [declared?.changes, declared?.addresses, traffic, plan.changes, plan.flows, interruptions];
   if (!lists.some((list) => list?.length)) {
@@ -22,6 +26,12 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
   }
   return (
     <>
+      <Entries
+        name="unmatched"
+        title="Names that match no VM yet"
+        entries={declared?.unmatched_vms}
+        render={unmatchedEntry}
+      />
       <Entries
         name="interruptions"
         title="Interruptions"
@@ -31,7 +41,20 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
       <Entries
         name="traffic"
         title="Effect on traffic"
-        entries={traffic}
+        entries={today}
+        render={(change) => trafficEntry(change, plan.topology)}
+      />
+      <Entries
+        name="later"
+        title="Effect once the named VM joins"
+        entries={later}
+        render={(change) => trafficEntry(change, plan.topology)}
+      />
+      <Entries
+        folded
+        name="hidden"
+        title="Traffic that is lost only if the new subnet is in use outside"
+        entries={hidden}
         render={(change) => trafficEntry(change, plan.topology)}
       />
       {!declared?.traffic && (
@@ -75,12 +98,6 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
         title="Changed IP addresses"
         entries={declared?.addresses}
         render={(change) => addressEntry(change, plan.topology)}
-      />
-      <Entries
-        name="unmatched"
-        title="Names that match no VM yet"
-        entries={declared?.unmatched_vms}
-        render={unmatchedEntry}
       />
       <Entries
         folded
@@ -146,7 +163,6 @@ function trafficEntry(change: Traffic, topology: string) {
     change.through_host && "through the host's address",
     change.inside_port && `inside port ${change.inside_port}`,
     change.certain === false && "not certain",
-    change.new_subnet && "matters only if the new subnet is in use outside",
   ].filter(Boolean);
   return (
     <div
@@ -177,8 +193,8 @@ function trafficEntry(change: Traffic, topology: string) {
 }
 
 /** New access from the outside is no good news, so it has the tone of a warning. */
-function toneOf({ gained, networks, new_subnet: isMinor }: Traffic) {
-  if (isMinor) return "neutral";
+function toneOf({ gained, networks, new_subnet: isMinor, absent_vm: isLater }: Traffic) {
+  if (isMinor || isLater) return "neutral";
   if (!gained) return "bad";
   return networks[0] === "outside" ? "warn" : "ok";
 }

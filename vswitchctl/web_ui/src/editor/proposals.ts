@@ -9,7 +9,6 @@ import {
   encodeText,
   type FileEdit,
   type Finding,
-  hasChanged,
   loadDocument,
   loadFile,
   loadHistory,
@@ -39,10 +38,23 @@ export interface Proposal {
 
 type TopologyDocument = Awaited<ReturnType<typeof loadDocument>>;
 
-const planDocument = (document: TopologyDocument) =>
-  body(api.POST("/topologies:plan", { params: { query: { impact: true } }, body: document })) as Promise<
+/** Return the options of a request whose body is a document, or its text if that is a YAML file. */
+function asBody(document: TopologyDocument, file?: TextFile) {
+  const isYaml = file && !/\.(json|graphml)$/i.test(file.file);
+  return {
+    isYaml,
+    headers: { "Content-Type": `application/${isYaml ? "yaml" : "json"}` },
+    body: document,
+    bodySerializer: () => (isYaml ? encodeText(file) : JSON.stringify(document)),
+  };
+}
+
+function planDocument(document: TopologyDocument, file?: TextFile) {
+  const params = { query: { impact: true, file: file?.file } };
+  return body(api.POST("/topologies:plan", { params, ...asBody(document, file) })) as Promise<
     Schemas["PlanView"]
   >;
+}
 
 const precondition = (generation: number) =>
   generation ? { "If-Match": `"${generation}"` } : { "If-None-Match": "*" };
@@ -53,7 +65,7 @@ const describeFinding = ({ line, message, remedy }: Finding) =>
   `Line ${line}: ${message}${remedy && `; ${remedy}`}`;
 
 function refuseIfChanged(base: AppliedFile, current: AppliedFile | undefined) {
-  if (current && !hasChanged(base, current)) return;
+  if (current?.generation === base.generation) return;
   throw new Error(
     `Topology ${base.topology} was ${current ? "changed" : "destroyed"} after you started this change. ` +
       "Nothing was applied. Close this dialog, and check the current topology.",
@@ -68,7 +80,7 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
     const errors = ofSeverity("error").slice(0, MAX_LISTED_ERRORS).map(describeFinding);
     throw new Error(["The file has errors.", ...errors].join("\n"));
   }
-  const plan = await planDocument(document);
+  const plan = await planDocument(document, after);
   const name = plan.topology;
   const before = plan.generation ? await loadFile(name) : undefined;
   const accepted = new Set(plan.accepted_warnings?.map(identify));
@@ -77,7 +89,8 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
     .filter((finding) => !accepted.has(identify(finding)) || shown.has(identify(finding)))
     .map(describeFinding);
   if (base?.topology === name) refuseIfChanged(base, before);
-  else if (base)
+  else if (before) warnings.push(`Topology ${name} exists already, and this file would replace it.`);
+  if (base && base.topology !== name)
     warnings.push(`The file describes topology ${name}. Topology ${base.topology} stays as it is.`);
   const unconfirmed = before ? await describeUnconfirmed(name) : [];
   if (unconfirmed.length)
@@ -85,26 +98,22 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
       ...unconfirmed,
       "All unconfirmed changes, including this one, are kept or rolled back together.",
     );
-  const asYaml = !/\.(json|graphml)$/i.test(after.file);
+  const { isYaml, headers, ...content } = asBody(document, after);
+  if (!isYaml) warnings.push("Only YAML files are stored with their text, so this file's comments are not.");
 
   async function commit(confirm?: number) {
     if (before) refuseIfChanged(before, await loadFile(name));
-    return body(
-      api.PUT("/topologies/{name}", {
-        params: { path: { name }, query: { wait: APPLY_TIMEOUT, confirm, file: after.file, edited: true } },
-        headers: {
-          ...precondition(plan.generation),
-          "Content-Type": `application/${asYaml ? "yaml" : "json"}`,
-        },
-        body: document as TopologyDocument,
-        bodySerializer: () => (asYaml ? encodeText(after) : JSON.stringify(document)),
-      }),
-    );
+    const params = {
+      path: { name },
+      query: { wait: APPLY_TIMEOUT, confirm, file: after.file, edited: true },
+    };
+    const conditional = { ...headers, ...precondition(plan.generation) };
+    return body(api.PUT("/topologies/{name}", { params, headers: conditional, ...content }));
   }
   return {
     plan,
     before,
-    after,
+    after: isYaml ? after : undefined,
     warnings,
     notes: findings.filter(isNote),
     needsTimer: unconfirmed.length > 0,
@@ -181,13 +190,17 @@ async function describeUnconfirmed(topology: string): Promise<string[]> {
 
 /** Plan the undo of the last change. It also undoes earlier unconfirmed changes, as their timer would. */
 export async function proposeUndo(topology: string, generation: number): Promise<Proposal> {
-  const target = (await lastConfirmed(topology)) ?? generation - 1;
+  const confirmed = await lastConfirmed(topology);
+  const target = confirmed ?? generation - 1;
   if (!target)
     throw new Error(
       `Topology ${topology} was never confirmed, and an undo would make it permanent. ` +
         "Let the timer destroy it, or keep the change first.",
     );
-  const proposal = await proposeRollback(topology, target);
+  const wasAbsent = (await loadHistory(topology)).some(
+    (one) => one.generation === target && one.kind === "destroy",
+  );
+  const proposal = await (wasAbsent ? proposeDestroy : proposeRollback)(topology, target);
   if (proposal.plan.generation !== generation)
     throw new Error(
       `Generation ${generation} is no longer the last change of topology ${topology}. Open History.`,
@@ -197,7 +210,29 @@ export async function proposeUndo(topology: string, generation: number): Promise
       ...(await describeUnconfirmed(topology)),
       `No change after generation ${target} is confirmed, so all of them are undone.`,
     );
-  return proposal;
+  async function commit() {
+    if ((await lastConfirmed(topology)) === confirmed) return proposal.commit();
+    throw new Error("Someone has confirmed the change in the meantime, so nothing was undone. Open History.");
+  }
+  return { ...proposal, commit };
+}
+
+async function proposeDestroy(name: string, generation: number): Promise<Proposal> {
+  const path = { name };
+  const plan = (await body(
+    api.POST("/topologies/{name}:plan-destroy", { params: { path } }),
+  )) as Proposal["plan"];
+  const request = {
+    params: { path, query: { wait: APPLY_TIMEOUT } },
+    headers: precondition(plan.generation),
+  };
+  const warnings = [`Topology ${name} did not exist in generation ${generation}, so it is destroyed again.`];
+  return {
+    plan,
+    warnings,
+    rollbackTo: generation,
+    commit: () => body(api.DELETE("/topologies/{name}", request)),
+  };
 }
 
 export async function proposeRollback(topology: string, generation: number): Promise<Proposal> {

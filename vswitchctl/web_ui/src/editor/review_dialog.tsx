@@ -1,6 +1,6 @@
 /** The dialog through which every change of a topology passes: the diff, the plan, and the apply. */
 
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import type { Schemas } from "../api/client";
 import { Dialog, Loading, Notice } from "../components";
 import { count } from "../format";
@@ -10,6 +10,7 @@ import { Confirmation } from "./confirmation";
 import { DiffView } from "./diff_view";
 import { describeError, Failure, useTask, Warnings } from "./feedback";
 import { baseName, loadHistory } from "./files";
+import { unseenFailure } from "./open_dialog";
 import { PlanSummary } from "./plan_summary";
 import { nameGeneration, type Proposal, proposeUndo } from "./proposals";
 
@@ -34,17 +35,24 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
   const [minutes, setMinutes] = useState(DEFAULT_TIMER_MINUTES);
   const [operation, setOperation] = useState<Schemas["OperationView"]>();
   const task = useTask();
+  const isOpen = useRef(true);
+  useEffect(() => () => (isOpen.current = false), []);
   if (operation) {
-    // A change of comments creates no generation, and a new topology has no earlier one.
+    // An unchanged file creates no generation, and a new topology has no earlier one.
     const canUndo =
       !rollbackTo && operation.generation > 1 && proposal?.plan.generation === operation.generation - 1;
     return <Outcome title={title} operation={operation} canUndo={canUndo} onClose={onClose} />;
   }
 
-  async function apply({ commit }: Proposal) {
-    const result = await commit(minutes * 60 || undefined).finally(refresh);
-    setOperation(result);
-    onApplied?.(result.topology);
+  async function apply({ commit, plan }: Proposal) {
+    try {
+      const result = await commit(minutes * 60 || undefined).finally(refresh);
+      setOperation(result);
+      onApplied?.(result.topology);
+    } catch (error) {
+      if (isOpen.current) throw error;
+      unseenFailure.value = `The change of topology ${plan.topology} has failed: ${describeError(error)}`;
+    }
   }
   const applyLabel = rollbackTo ? `Roll back to generation ${rollbackTo}` : "Apply";
   const canApply = proposal && isOperator.value;
@@ -154,9 +162,10 @@ function Outcome({
 }: Pick<Props, "title" | "onClose"> & { operation: Schemas["OperationView"]; canUndo: boolean }) {
   const [isUndoing, setUndoing] = useState(false);
   const { topology, generation, state } = operation;
+  const isGone = operation.kind === "destroy";
   const history = useQuery(() => loadHistory(topology), [revision.value]);
   const latest = history.data?.at(-1);
-  const later = history.data?.filter((change) => change.generation > generation) ?? [];
+  const later = history.data?.filter((change) => change.generation > generation && !isGone) ?? [];
   const isUnconfirmed = generation > (latest?.rolls_back_to ?? Infinity);
   const waiting = operation.hosts.filter((host) => host.state === "running").map((host) => host.host);
   if (isUndoing) return <UndoDialog topology={topology} generation={generation} onClose={onClose} />;
@@ -185,7 +194,7 @@ function Outcome({
           />
         ) : state === "done" ? (
           <Notice tone="ok">
-            Topology {topology} was applied and is at generation {generation}.
+            Topology {topology} was {isGone ? "destroyed" : `applied and is at generation ${generation}`}.
           </Notice>
         ) : (
           <Notice tone="warn">

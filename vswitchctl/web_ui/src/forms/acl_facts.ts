@@ -1,9 +1,10 @@
 /** What the forms need to know about an ACL: its rules, and the endpoints that a change of it affects. */
 
-import type { Schemas } from "../api/client";
+import { api, body, type Schemas } from "../api/client";
+import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
 import type { Form, Subject } from "./form";
-import { listSome, type Nic } from "./names";
+import { listSome } from "./names";
 
 export type Rule = Schemas["Rule"];
 export type Direction = Rule["direction"];
@@ -16,36 +17,41 @@ export const peerKey = (direction: Direction) => (direction === "in" ? "from" : 
 export const hasRules = (subject: Subject, acl: string, direction: Direction) =>
   rulesOf(subject, acl).some((rule) => rule.direction === direction);
 
-/** A port group or a declared interface, with all its ACLs. */
-export interface User {
-  name: string;
-  acls: readonly string[];
-  /** The interface, unless the user is a port group. */
-  nic?: Nic;
-}
+export type User = Schemas["AclUser"];
 
-export function usersOf({ topology, interfaces }: Subject, acl: string): User[] {
-  const groups = Object.entries(topology.networks ?? {}).flatMap(([network, { portgroups = {} }]) =>
-    Object.entries(portgroups).map(([name, { acls = [] }]) => ({
-      name: `every VM of port group ${network}/${name}`,
-      acls,
-    })),
-  );
-  const declared = interfaces
-    .filter((nic) => !nic.portgroup)
-    .map((nic) => ({ name: nic.name, acls: nic.acls, nic }));
-  return [...groups, ...declared].filter((user: User) => user.acls.includes(acl));
-}
+export const usersOf = ({ users }: Subject, acl: string) => users.filter(({ acls }) => acls.includes(acl));
 
-export const listUsers = (users: User[]) => listSome(users.map(({ name }) => name));
+export const listUsers = (users: User[]) =>
+  listSome(users.map(({ kind, name }) => (kind === "portgroup" ? `every VM of port group ${name}` : name)));
 
 /** Warn if an ACL applies to more than one interface, and return whether it does. The user knows of `known`. */
-export function warnOfSharing({ subject, warnings }: Form, acl: string, known?: Nic): boolean {
+export function warnOfSharing({ subject, warnings }: Form, acl: string, known?: string): boolean {
   const users = usersOf(subject, acl);
-  if (users.length < 2 && users.every(({ nic }) => nic)) return false;
-  const others = listUsers(users.filter(({ nic }) => !known || nic !== known));
+  if (users.length < 2 && users.every(({ kind }) => kind === "interface")) return false;
+  const others = listUsers(users.filter(({ name }) => name !== known));
   warnings.unshift(`ACL ${acl} is shared, so the ${known ? "rule also" : "change"} applies to ${others}.`);
   return true;
+}
+
+interface NewRule {
+  acl: string[];
+  direction: Direction;
+  action?: Rule["action"];
+  stateful: boolean;
+  before?: number;
+}
+
+/** Ask the daemon in which of some ACLs a new rule belongs, and at which index. */
+export const findPlace = (form: Form, rule: NewRule, topic = "place") =>
+  form.lookUp(topic, rule, (topology, query) =>
+    body(api.GET("/topologies/{topology}/acls:place", { params: { path: { topology }, query } })),
+  );
+
+/** Offer to delete those of some ACLs that lose their last user. */
+export function offerUnusedAcls(form: Form, acls: string[], isRemoved: (user: User) => boolean): FileEdit[] {
+  const unused = acls.filter((acl) => usersOf(form.subject, acl).every(isRemoved));
+  const edits = unused.map((acl): FileEdit => ({ op: "remove", path: ["acls", acl] }));
+  return form.offer("acls", "Delete its ACLs too", `Nothing else uses ${listSome(unused)}.`, edits);
 }
 
 /** Return a description of a rule, such as "allow in tcp 443 from network web". */

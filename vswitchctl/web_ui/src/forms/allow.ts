@@ -3,10 +3,10 @@
 import {
   type Direction,
   describeRule,
+  findPlace,
   hasRules,
   matchesAll,
   rulesOf,
-  usersOf,
   warnOfSharing,
 } from "./acl_facts";
 import { Entry, type Form, type FormFunction } from "./form";
@@ -35,19 +35,14 @@ function peerOf({ subject }: Form, { peerInterface, peerAddress }: BlockedPacket
   return isNamed ? { kind: "interface", name: referenceTo(nic) } : { kind: "cidr", name: peerAddress };
 }
 
-/**
- * Choose the ACL for a packet that no rule matches, and prefer the ACL that the fewest endpoints share.
- * An ACL without rules for the direction does not qualify, because its first rule would close that direction.
- */
+/** Choose the ACL for a packet that no rule matches. A first rule would close the direction for all its users. */
 function askAcl(form: Form, nic: Nic, direction: Direction): string {
-  const { subject } = form;
-  const nicCount = (acl: string) => subject.interfaces.filter(({ acls }) => acls.includes(acl)).length;
-  const choices = nic.acls
-    .filter((acl) => hasRules(subject, acl, direction))
-    .sort((a, b) => nicCount(a) - nicCount(b) || usersOf(subject, a).length - usersOf(subject, b).length);
+  const choices = nic.acls.filter((acl) => hasRules(form.subject, acl, direction));
   if (!choices.length)
     throw new Error(`The ACLs of ${nic.node} no longer restrict ${direction}bound traffic.`);
-  return choices.length > 1 ? form.ask("acl", { label: "ACL", choices }) : choices[0];
+  if (choices.length === 1) return choices[0];
+  const initial = findPlace(form, { acl: choices, direction, stateful: true }, "acl")?.acl;
+  return form.ask("acl", { label: "ACL", choices, initial });
 }
 
 export const allowTraffic =
@@ -58,40 +53,36 @@ export const allowTraffic =
     if (!nic) throw new Error(`The interface ${packet.interface} no longer exists.`);
     const acl = packet.rule ? packet.acl : askAcl(form, nic, direction);
     const rules = rulesOf(form.subject, acl);
-    const blocker = packet.rule ? rules.at(packet.rule - 1) : undefined;
+    const before = packet.rule ? form.follow(["acls", acl], packet.rule - 1, "The blocking rule") : undefined;
+    const blocker = before === undefined ? undefined : rules.at(before);
     if (
       packet.rule &&
       (!nic.acls.includes(acl) || blocker?.direction !== direction || blocker.action === "allow")
     )
       throw new Error(`ACL ${acl} has changed since the packet was blocked. Trace the packet again.`);
 
-    let index = blocker ? packet.rule - 1 : rules.findLastIndex((rule) => rule.direction === direction) + 1;
-    const rule = new Entry(form, ["acls", acl, index]);
+    const rule = new Entry(form, ["acls", acl, rules.length]);
     rule.set("direction", direction);
     rule.set("action", "allow");
     const protocol = askMatch(rule, direction, { ...packet, peer: peerOf(form, packet) });
     rule.askDescription();
 
     // Stateless rules are checked first, so only a stateless rule can override one. SCTP is never tracked.
-    if (blocker?.stateful === false || protocol === "sctp") {
+    const stateful = blocker?.stateful !== false && protocol !== "sctp";
+    const index = findPlace(form, { acl: [acl], direction, stateful, before })?.index ?? rules.length;
+    rule.placeAt(index);
+    if (!stateful) {
       rule.set("stateful", false);
-      const firstStateful = rules.findIndex(
-        (rule) => rule.direction === direction && rule.stateful !== false,
-      );
-      if (firstStateful >= 0) {
-        index = Math.min(index, firstStateful);
-        rule.placeAt(index);
-      }
       form.warnings.push("The new rule must be stateless, so the replies may need a rule of their own.");
     }
     const cause = blocker
-      ? `Rule ${packet.rule} of ACL ${acl} (${describeRule(blocker)}) blocks this traffic at ${nic.node}.`
+      ? `Rule ${before! + 1} of ACL ${acl} (${describeRule(blocker)}) blocks this traffic at ${nic.node}.`
       : `No ${direction}bound rule of ${nic.node} allows this traffic.`;
     form.introduction = `${cause} The new rule becomes rule ${index + 1} of ACL ${acl}.`;
     if (blocker && !matchesAll(blocker))
       form.warnings.unshift(
         `The new rule overrides “${describeRule(blocker)}”, which blocks this traffic in particular.`,
       );
-    warnOfSharing(form, acl, nic);
+    warnOfSharing(form, acl, nic.name);
     return rule.edits();
   };

@@ -24,7 +24,7 @@ function askAssertion(assertion: Entry): FileEdit[] {
 }
 
 const findAssertion = (form: Form, kind: AssertionKind, index: number) =>
-  form.existing(["expect", kind, index], "The assertion");
+  form.existing(["expect", kind, form.follow(["expect", kind], index, "The assertion")], "The assertion");
 
 export const addAssertion = (): FormFunction => (form) => {
   const kind = form.ask("kind", { label: "The traffic", choices: KINDS }) as AssertionKind;

@@ -2,7 +2,7 @@
 
 import type { FileEdit } from "../editor/files";
 import { asList, type KeyPath, valueAt } from "../editor/yaml_values";
-import { type Form, type FormFunction, splitList } from "./form";
+import { type Form, type FormFunction, splitList, type Subject } from "./form";
 import { addressesOf, hasNamesake, namesOf, type Nic } from "./names";
 
 const RENEWAL = "A VM that uses DHCP gets another address only when it asks for a lease again.";
@@ -30,15 +30,23 @@ function withPrefixLength(nic: Nic, address: string): string {
   return address.includes("/") || !/[.:]/.test(address) || !prefix ? address : `${address}/${prefix}`;
 }
 
+/** Return an entry of a network's `addresses` as the file has it, whose MAC address may be in capitals. */
+function asWritten({ written }: Subject, network: string, entry: string): string {
+  const names = namesOf(valueAt(written, ["networks", network, "addresses"]) as object);
+  return names.find((name) => name.replace(/(:\w\w){6}$/, (mac) => mac.toLowerCase()) === entry) ?? entry;
+}
+
+export const freeAddress =
+  (network: string, entry: string): FormFunction =>
+  ({ subject }) => [
+    { op: "remove", path: ["networks", network, "addresses", asWritten(subject, network, entry)] },
+  ];
+
 /** Return the NIC's entry in the network's `addresses`. A new one has the MAC address only if it needs it. */
 function entryOf({ subject }: Form, nic: Nic): string {
   const entries = subject.topology.networks?.[nic.network].addresses ?? {};
   const withMac = `${nic.domain}:${nic.mac}`;
-  // The file may have the MAC address in capitals.
-  const written = namesOf(valueAt(subject.written, ["networks", nic.network, "addresses"]) as object);
-  const isEntry = (name: string) =>
-    name.startsWith(nic.domain) && name.toLowerCase() === withMac.toLowerCase();
-  if (withMac in entries) return written.find(isEntry) ?? withMac;
+  if (withMac in entries) return asWritten(subject, nic.network, withMac);
   const assigned = asList(valueAt(entries, [nic.domain])).map((address) => String(address).split("/")[0]);
   const isSibling = (other: Nic) => other !== nic && other.node === nic.node && other.network === nic.network;
   const hasEntry = addressesOf(nic).some((address) => assigned.includes(address));

@@ -82,6 +82,9 @@ export function withDefault(fallback: string): Format {
 export interface Subject {
   /** The stored topology, in which every short form is expanded. */
   topology: Schemas["Topology"];
+  /** The same topology at the time when the user saw the object of the form. */
+  seen: Schemas["Topology"];
+  users: Schemas["AclUser"][];
   /** The data of the file, as the user has written it. */
   written: unknown;
   /** All interfaces of the topology, including those of joined VMs. */
@@ -90,7 +93,14 @@ export interface Subject {
 
 export type FormFunction = (form: Form) => FileEdit[];
 
+/** A request of a form to the daemon. `key` identifies its parameters. */
+export interface Lookup {
+  key: string;
+  load(): Promise<unknown>;
+}
+
 export class Form {
+  readonly lookups: Record<string, Lookup> = {};
   readonly fields: Field[] = [];
   /** The consequences that the user may not expect. The review repeats them. */
   readonly warnings: string[] = [];
@@ -100,7 +110,36 @@ export class Form {
   constructor(
     readonly subject: Subject,
     private readonly answers: Readonly<Record<string, string>>,
+    private readonly replies: Readonly<Record<string, unknown>>,
   ) {}
+
+  /** Ask the daemon. The form runs again when the reply arrives, and has the previous reply until then. */
+  lookUp<Query, Reply>(
+    topic: string,
+    query: Query,
+    load: (topology: string, query: Query) => Promise<Reply>,
+  ) {
+    this.lookups[topic] = { key: JSON.stringify(query), load: () => load(this.subject.topology.name, query) };
+    return this.replies[topic] as Reply | undefined;
+  }
+
+  /** Return the index to which an item of a list has moved since the user saw it. */
+  follow(list: KeyPath, index: number, noun: string): number {
+    const itemsOf = (topology: unknown) =>
+      asList(valueAt(topology, list)).map((item) => JSON.stringify(item));
+    const [seen, current] = [this.subject.seen, this.subject.topology].map(itemsOf);
+    const found = current[index] === seen[index] ? index : current.indexOf(seen[index]);
+    if (found >= 0) return found;
+    if (seen.length !== current.length) throw new Error(`${noun} no longer exists.`);
+    this.warnings.push(`${noun} has been changed since you saw it.`);
+    return index;
+  }
+
+  /** Ask whether to make some further edits, and return them if so. */
+  offer(id: string, label: string, hint: string, edits: FileEdit[], isProposed = true): FileEdit[] {
+    const question = { label, hint, control: "checkbox", initial: isProposed ? "on" : "" } as const;
+    return edits.length && this.ask(id, question) ? edits : [];
+  }
 
   /** Add a field, and return its current value. */
   ask(id: string, question: Question): string {
@@ -121,9 +160,14 @@ export class Form {
     return (value ?? "").trim();
   }
 
+  /** Return what the user has typed into a field so far. */
+  answer(id: string, initial = ""): string {
+    return (this.answers[id] ?? initial).trim();
+  }
+
   /** Ask for the name of a new entry of the mapping at `parent`. */
   askName(parent: KeyPath, question: Question, current = ""): string {
-    const name = (this.answers.name ?? current).trim();
+    const name = this.answer("name", current);
     const path = [...parent, name];
     const isTaken = name !== current && valueAt(this.subject.topology, path) !== undefined;
     const error = isTaken ? `${name} exists already.` : undefined;
@@ -162,11 +206,11 @@ export class Entry {
     if (asList(this.get(key)).length) this.set(key, null);
   }
 
-  /** Ask for the value of a key. `question.initial` is proposed if the key has no value yet. */
-  ask(key: string, question: Question, format = TEXT): string {
+  /** Ask for the value of a key. `initial` applies only to a key without a value, and `proposed` to any. */
+  ask(key: string, question: Question & { proposed?: string }, format = TEXT): string {
     const current = format.read(this.get(key));
     const isNew = !asList(this.get(key)).length;
-    const initial = isNew ? (question.initial ?? current) : current;
+    const initial = question.proposed || (isNew ? (question.initial ?? current) : current);
     const text = this.form.ask(key, { ...question, initial, path: [...this.path, key] });
     if (text !== current.trim()) this.set(key, format.write(text, isNew));
     return text;

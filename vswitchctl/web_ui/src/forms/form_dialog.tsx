@@ -10,7 +10,8 @@ import { ReviewDialog } from "../editor/review_dialog";
 import { parseYaml } from "../editor/yaml_values";
 import { asSentence } from "../format";
 import { topologies } from "../state/inventory";
-import { refresh, useQuery } from "../state/resource";
+import { useQuery } from "../state/resource";
+import { navigate } from "../state/router";
 import * as catalog from "./catalog";
 import { FieldView } from "./field_view";
 import { fieldOf, Form, type FormFunction, type Subject } from "./form";
@@ -23,32 +24,31 @@ export interface FormRequest {
   topology?: string;
   /** The generation that the user has seen. A form that finds its object by a number needs it. */
   generation?: number;
+  /** The address of the view that shows the result, if the current one would not. */
+  resultView?: string;
   /** Select the form. The forms are passed in, because their code is loaded with this dialog. */
   form(forms: typeof catalog): FormFunction;
 }
 
-async function loadSubject(name: string, generation?: number) {
+async function loadSubject(name: string, seenGeneration?: number) {
   const base = await loadFile(name);
-  if (generation !== undefined && generation !== base.generation) {
-    refresh();
-    throw new Error(
-      `Topology ${name} has changed since this view was read. Close this dialog, check the view, and try again.`,
-    );
-  }
-  const [{ topology }, interfaces] = await Promise.all([
+  const [{ topology }, seen, users, interfaces] = await Promise.all([
     loadDocument(name, base.generation),
+    seenGeneration && seenGeneration !== base.generation ? loadDocument(name, seenGeneration) : undefined,
+    body(api.GET("/topologies/{topology}/acls:users", { params: { path: { topology: name } } })),
     body(api.GET("/interfaces")),
   ]);
   const subject: Subject = {
     topology: topology as Subject["topology"], // The client widens the tuples of a reply to arrays.
+    seen: (seen?.topology ?? topology) as Subject["topology"],
+    users,
     written: parseYaml(base.text),
     interfaces: interfaces.filter((nic) => nic.topology === name),
   };
   return { name, base, subject };
 }
 
-function runForm(run: FormFunction, subject: Subject, answers: Record<string, string>) {
-  const form = new Form(subject, answers);
+function runForm(run: FormFunction, form: Form) {
   try {
     return { form, edits: run(form), refusal: "" };
   } catch (error) {
@@ -56,7 +56,7 @@ function runForm(run: FormFunction, subject: Subject, answers: Record<string, st
   }
 }
 
-export function FormDialog({ title, onClose, ...request }: FormRequest & { onClose(): void }) {
+export function FormDialog({ title, onClose, resultView, ...request }: FormRequest & { onClose(): void }) {
   const names = request.topology
     ? [request.topology]
     : (topologies.data.peek() ?? []).map(({ name }) => name);
@@ -68,27 +68,41 @@ export function FormDialog({ title, onClose, ...request }: FormRequest & { onClo
     [topology],
   );
   const loaded = data?.name === topology ? data : undefined;
-  const {
-    form,
-    edits = [],
-    refusal,
-  } = (loaded && runForm(request.form(catalog), loaded.subject, answers)) ?? {};
+  const replies = useRef<Record<string, unknown>>({});
+  const blank = loaded && new Form(loaded.subject, answers, replies.current);
+  const { form, edits = [], refusal } = (blank && runForm(request.form(catalog), blank)) ?? {};
+  const lookups = Object.entries(form?.lookups ?? {});
+  const lookupKey = JSON.stringify([loaded?.base.generation, lookups]);
+  const answered = useQuery(
+    async (signal) => {
+      const entries = await Promise.all(lookups.map(async ([topic, { load }]) => [topic, await load()]));
+      if (!signal.aborted) replies.current = Object.fromEntries(entries);
+      return lookupKey;
+    },
+    [lookupKey],
+  );
+  const isWaiting = lookups.length > 0 && answered.data !== lookupKey;
+  const isApplied = useRef(false);
   const task = useTask();
   const formId = useId();
   const element = useRef<HTMLFormElement>(null);
   const focus = (selector: string) => element.current?.querySelector<HTMLElement>(selector)?.focus();
-  useLayoutEffect(() => focus("input, select"), [Boolean(data), proposal]);
+  useLayoutEffect(() => focus("input, select"), [Boolean(form?.fields.length), proposal]);
   useLayoutEffect(() => focus("[aria-invalid=true]"), [task.error]);
 
   // A form without fields, such as a deletion, begins with its review.
-  if (loaded && form && (proposal || !form.fields.length)) {
+  if (loaded && form && (proposal || (!form.fields.length && !isWaiting))) {
     return (
       <ReviewDialog
         title={`${title} (topology ${topology})`}
         warnings={form.warnings}
         propose={async () => proposal ?? proposeEdits(loaded.base, edits)}
         onBack={proposal && (() => setProposal(undefined))}
-        onClose={onClose}
+        onApplied={() => (isApplied.current = true)}
+        onClose={() => {
+          onClose();
+          if (isApplied.current && resultView) navigate(resultView);
+        }}
       />
     );
   }
@@ -99,7 +113,7 @@ export function FormDialog({ title, onClose, ...request }: FormRequest & { onClo
   const errorsOf = (id?: string) =>
     errors.get(id)?.map(({ message, remedy }) => asSentence(remedy ? `${message}; ${remedy}` : message)) ??
     [];
-  const isComplete = edits.length > 0 && !fields.some((field) => field.error);
+  const isComplete = edits.length > 0 && !isWaiting && !fields.some((field) => field.error);
 
   /** Load a topology that someone else has changed. The answers stay, and the form runs again on the new data. */
   function catchUp(cause: unknown): never {
@@ -123,7 +137,8 @@ export function FormDialog({ title, onClose, ...request }: FormRequest & { onClo
       </button>
     </>
   );
-  const failure = error || refusal || (findings.length ? errorsOf().join("\n") : task.error);
+  const failure =
+    error || refusal || answered.error || (findings.length ? errorsOf().join("\n") : task.error);
   return (
     <Dialog title={title} onClose={onClose} footer={footer}>
       <form id={formId} ref={element} class="change-form" onSubmit={submit}>

@@ -1,83 +1,93 @@
-/** The ACL rule that a port forward needs, which its form offers in the same change. */
+/** The ACL rules of a port forward, which its forms offer to add and to delete in the same change. */
 
+import { api, body, type Schemas } from "../api/client";
 import type { FileEdit } from "../editor/files";
-import { hasRules, type Rule, rulesOf, usersOf, warnOfSharing } from "./acl_facts";
-import { type Form, NUMBER_OR_WORD, type Subject } from "./form";
-import { listSome, type Nic } from "./names";
+import { rulesOf, warnOfSharing } from "./acl_facts";
+import { type Form, NUMBER_OR_WORD } from "./form";
+import { listSome } from "./names";
 
-/** The place at which a forward ends. A VM that has not joined yet has no `nic`. */
-export interface Receiver {
-  acls: readonly string[];
-  ports: string;
-  nic?: Nic;
+export interface ForwardQuery {
+  router: string;
+  to: string[];
+  /** A floating IP has no port. */
+  port?: string;
+  protocol?: Schemas["Forward"]["protocol"];
+  /** The index of the forward, if the router has it already. */
+  replaces?: number;
 }
 
-function covers(rule: Rule, protocol: string, ports: string): boolean {
-  const [first, last = first] = ports.split("-").map(Number);
-  const contains = (range: string | number) => {
-    const [low, high = low] = String(range).split("-").map(Number);
-    return low <= first && last <= high;
-  };
-  const hasProtocol = [protocol, "any"].includes(String(rule.protocol ?? "any"));
-  return rule.direction === "in" && hasProtocol && (!rule.ports?.length || rule.ports.some(contains));
+type Place = Schemas["ForwardRule"];
+
+function isComplete({ to, port }: ForwardQuery): boolean {
+  const [first, last = first, ...rest] = (port ?? "1")
+    .split("-")
+    .map((text) => (/^\d+$/.test(text) ? +text : 0));
+  return to.some(Boolean) && !rest.length && 0 < first && first <= last && last <= 65535;
 }
 
-const isForEveryClient = ({ from }: Rule) => from?.outside || !Object.values(from ?? {}).some(Boolean);
-
-/**
- * Find the place for the missing rule, after the rules that block particular clients.
- * `isDeliberate` is true if the ACLs close this very port, or open it only to some addresses.
- */
-function findGap(subject: Subject, { acls, ports }: Receiver, protocol: string) {
-  const inbound = acls.filter((acl) => hasRules(subject, acl, "in"));
-  const relevant = inbound
-    .flatMap((acl) => rulesOf(subject, acl).map((rule, index) => ({ acl, index, rule })))
-    .filter(({ rule }) => covers(rule, protocol, ports));
-  const deciding = relevant.find(({ rule }) => isForEveryClient(rule));
-  if (!inbound.length || deciding?.rule.action === "allow") return undefined;
-  // A stateless rule would need another for the replies, so it is left to the warning of the review.
-  if (protocol === "sctp" || deciding?.rule.stateful === false) return undefined;
-  const isLimited = relevant.some(
-    ({ rule }) => rule.action === "allow" && (rule.from?.cidr || rule.from?.group),
+export function lookUpRules(form: Form, topic: string, forward?: ForwardQuery) {
+  if (!forward || !isComplete(forward)) return undefined;
+  return form.lookUp(topic, forward, (topology, query) =>
+    body(api.GET("/topologies/{topology}/forwards:rules", { params: { path: { topology }, query } })),
   );
-  const isDeliberate = isLimited || Boolean(deciding?.rule.ports?.length);
-  if (deciding) return { acl: deciding.acl, index: deciding.index, isDeliberate };
-  const lastBlocking = relevant.findLast(({ rule }) => rule.action !== "allow");
-  const [acl] = inbound
-    .slice(lastBlocking ? inbound.indexOf(lastBlocking.acl) : 0)
-    .sort((a, b) => usersOf(subject, a).length - usersOf(subject, b).length);
-  const index = rulesOf(subject, acl).findLastIndex((rule) => rule.direction === "in") + 1;
-  return { acl, index, isDeliberate };
 }
 
-export function askForwardRules(form: Form, receivers: Receiver[], protocol: string): FileEdit[] {
-  const found = receivers.flatMap((receiver) => {
-    const gap = /^\d+(-\d+)?$/.test(receiver.ports) && findGap(form.subject, receiver, protocol);
-    return gap ? { ...receiver, ...gap } : [];
-  });
-  const gaps = [...new Map(found.map((gap) => [`${gap.acl} ${gap.ports}`, gap])).values()];
-  if (!gaps.length) return [];
-  const rules = listSome(gaps.map(({ acl, ports }) => `${protocol} ${ports} in ACL ${acl}`));
-  const isWanted = form.ask("rule", {
-    label: "Allow this port from the outside",
-    control: "checkbox",
-    initial: found.some((gap) => gap.isDeliberate) ? "" : "on",
-    hint: `The target's ACLs do not admit every client. This adds a rule for ${rules}.`,
-  });
-  if (!isWanted) return [];
-  for (const { acl, nic } of gaps) warnOfSharing(form, acl, nic);
-  // An insertion moves the rules after it, so the last one comes first.
-  gaps.sort((a, b) => b.index - a.index);
-  return gaps.map(({ acl, index, ports }) => ({
-    op: "insert",
-    path: ["acls", acl],
-    index,
-    value: {
-      direction: "in",
-      action: "allow",
-      protocol,
-      ports: NUMBER_OR_WORD.write(ports, true),
-      from: "outside",
-    },
-  }));
+/** Warn of the targets that no ACL guards. `exposed` is what NAT opens on them. */
+export function warnOfUnguarded(
+  form: Form,
+  rules: Schemas["ForwardRules"] | undefined,
+  exposed: string,
+): void {
+  const names = listSome(rules?.unguarded ?? []);
+  if (names)
+    form.warnings.push(
+      `No enforced ACL denies inbound traffic to ${names} by default, so the outside can reach ${exposed}.`,
+    );
+}
+
+/** Offer the rules that the forward `next` lacks, and the deletion of those that only `former` needs. */
+export function askForwardRules(form: Form, former?: ForwardQuery, next?: ForwardQuery): FileEdit[] {
+  const wanted = lookUpRules(form, "next", next);
+  const { missing = [], own: kept = [] } = wanted ?? {};
+  const isKept = ({ acl, index }: Place) => kept.some((rule) => rule.acl === acl && rule.index === index);
+  const needless = lookUpRules(form, "former", former)?.own.filter((rule) => !isKept(rule)) ?? [];
+  const describe = (places: Place[], forward?: ForwardQuery) =>
+    listSome(places.map(({ acl, ports }) => `${forward?.protocol} ${ports} in ACL ${acl}`));
+  warnOfUnguarded(form, wanted, "the target port");
+
+  const additions = form.offer(
+    "rule",
+    "Allow this port from the outside",
+    `The target's ACLs do not admit every client. This adds a rule for ${describe(missing, next)}.`,
+    missing.map(({ acl, index, ports }) => {
+      const match = { protocol: next?.protocol, ports: NUMBER_OR_WORD.write(ports, true), from: "outside" };
+      return {
+        op: "insert",
+        path: ["acls", acl],
+        index,
+        value: { direction: "in", action: "allow", ...match },
+      };
+    }),
+    !missing.some(({ overrides }) => overrides),
+  );
+  if (additions.length) for (const { acl } of missing) warnOfSharing(form, acl);
+
+  const removals = form.offer(
+    "former rule",
+    "Delete the rule that allowed the port",
+    `No other forward needs the rule for ${describe(needless, former)}. If it stays, the port remains open.`,
+    needless.map(({ acl, index }) => {
+      const inbound = rulesOf(form.subject, acl).filter(({ direction }) => direction === "in");
+      const ofAcl = needless.filter((rule) => rule.acl === acl);
+      const staysEmpty = inbound.length === ofAcl.length && !additions.some(({ path }) => path[1] === acl);
+      const path = ["acls", acl, index];
+      // An ACL without inbound rules would admit everything.
+      return staysEmpty
+        ? { op: "set", path, value: { direction: "in", action: "deny" } }
+        : { op: "remove", path };
+    }),
+  );
+  // An edit moves the rules after it, so the last one comes first.
+  const indexOf = (edit: FileEdit) => edit.index ?? Number(edit.path[2]);
+  return [...removals, ...additions].sort((a, b) => indexOf(b) - indexOf(a));
 }

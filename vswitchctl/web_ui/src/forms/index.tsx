@@ -49,15 +49,24 @@ interface EntryProps {
   change: FormRequest["form"];
   remove: FormRequest["form"];
   hasLabels?: boolean;
+  /** The address of the list, which replaces the view of a deleted object. */
+  listView?: string;
 }
 
 /** Show the buttons that change and delete one object. */
-export function EntryButtons({ noun, change, remove, hasLabels, ...place }: EntryProps) {
+export function EntryButtons({ noun, change, remove, hasLabels, listView, ...place }: EntryProps) {
   const label = (text: string) => (hasLabels ? text : undefined);
   return (
     <>
       <FormButton icon={Pencil} label={label("Change")} title={`Change ${noun}`} form={change} {...place} />
-      <FormButton icon={Trash2} label={label("Delete")} title={`Delete ${noun}`} form={remove} {...place} />
+      <FormButton
+        icon={Trash2}
+        label={label("Delete")}
+        title={`Delete ${noun}`}
+        form={remove}
+        resultView={hasLabels ? listView : undefined}
+        {...place}
+      />
     </>
   );
 }

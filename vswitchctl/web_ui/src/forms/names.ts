@@ -29,6 +29,13 @@ export function hasNamesake({ interfaces }: Subject, nic: Nic): boolean {
 
 export const addressesOf = (nic: Nic) => nic.addresses.map((address) => address.split("/")[0]);
 
+/** Return the name that the file needs for a bare name or an address, if that belongs to only one endpoint. */
+export function completeName(interfaces: Nic[], text: string): string {
+  const matches = interfaces.filter((nic) => [nic.node, nic.domain, ...addressesOf(nic)].includes(text));
+  const references = new Set(matches.map(referenceTo));
+  return references.size === 1 ? referenceTo(matches[0]) : text;
+}
+
 export function endpointChoices(interfaces: Nic[]): Choice[] {
   return [...Map.groupBy(interfaces, referenceTo)]
     .map(([value, nics]) => ({ value, label: nics.flatMap(addressesOf).join(", ") }))

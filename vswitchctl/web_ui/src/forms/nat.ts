@@ -3,12 +3,14 @@
 import type { Schemas } from "../api/client";
 import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
-import { matchesAll, rulesOf } from "./acl_facts";
-import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, type Subject, withDefault } from "./form";
-import { askForwardRules, type Receiver } from "./forward_rule";
-import { addressesOf, endpointChoices, listSome, namesOf, type Nic, referenceTo } from "./names";
+import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, splitList, withDefault } from "./form";
+import { askForwardRules, type ForwardQuery, lookUpRules, warnOfUnguarded } from "./forward_rule";
+import { completeName, endpointChoices, namesOf, type Nic } from "./names";
 
-type NatRow = Pick<Schemas["NatView"], "router" | "address" | "protocol" | "port">;
+type NatRow = Pick<
+  Schemas["NatView"],
+  "router" | "address" | "protocol" | "port" | "target" | "interface" | "inside"
+>;
 
 /** A target with an optional port. The last group of a MAC address is no port. */
 const TARGET = /^(.*?(?:(?::[0-9a-f]{2}){6})?)(?::(\d+))?$/i;
@@ -26,13 +28,11 @@ function nicsBehind({ subject }: Form, router: string): Nic[] {
   return subject.interfaces.filter((nic) => networks.includes(nic.network));
 }
 
-/** Put the network before the bare name of a joined VM, as the file requires, unless the name is ambiguous. */
+/** Complete the name of a target. The file accepts a declared node without its interface, and a virtual IP. */
 function completeTarget(form: Form, router: string, target: string): string {
   const [, name] = TARGET.exec(target)!;
-  const named = nicsBehind(form, router).filter((nic) => [nic.node, nic.domain].includes(name));
-  const isOneVm =
-    new Set(named.map(referenceTo)).size === 1 && named[0].portgroup && named[0].domain === name;
-  return isOneVm ? `${named[0].network}/${target}` : target;
+  const isNode = valueAt(form.subject.topology, ["nodes", name]);
+  return isNode ? target : completeName(nicsBehind(form, router), name) + target.slice(name.length);
 }
 
 function targetQuestion(form: Form, router: string) {
@@ -46,49 +46,19 @@ function targetQuestion(form: Form, router: string) {
   } as const;
 }
 
-function isTarget(nic: Nic, target: string): boolean {
-  const vm = `${nic.network}/${nic.domain}`;
-  return [nic.name, nic.node, vm, `${vm}:${nic.mac}`, ...addressesOf(nic)].includes(TARGET.exec(target)![1]);
-}
-
-function deniesByDefault(subject: Subject, nic: Nic): boolean {
-  const inbound = nic.acls.flatMap((acl) => rulesOf(subject, acl)).filter((rule) => rule.direction === "in");
-  return !nic.audit && inbound.length > 0 && inbound.find(matchesAll)?.action !== "allow";
-}
-
-/** Warn of the targets that no ACL guards. `exposed` is what NAT opens on them. */
-function warnOfAcls({ subject, warnings }: Form, targets: string[], exposed: string): void {
-  const nics = subject.interfaces.filter((nic) => targets.some((target) => isTarget(nic, target)));
-  const open = listSome(nics.filter((nic) => !deniesByDefault(subject, nic)).map((nic) => nic.node));
-  const absent = targets.filter(
-    (target) => target.includes("/") && !nics.some((nic) => isTarget(nic, target)),
-  );
-  if (open)
-    warnings.push(
-      `No enforced ACL denies inbound traffic to ${open} by default, so the outside can reach ${exposed}.`,
-    );
-  if (absent.length)
-    warnings.push(
-      `No VM is named ${listSome(absent)} yet. If it joins without inbound rules, the outside can reach ${exposed}.`,
-    );
-}
-
-function findReceivers(form: Form, router: string, target: string, outsidePorts: string): Receiver[] {
-  const [, name, ports = outsidePorts] = TARGET.exec(target)!;
-  const nics = nicsBehind(form, router).filter((nic) => isTarget(nic, target));
-  if (nics.length || !name.includes("/")) return nics.map((nic) => ({ acls: nic.acls, ports, nic }));
-  const network = form.subject.topology.networks?.[name.split("/")[0]];
-  return [{ acls: network?.portgroups?.default?.acls ?? [], ports }];
-}
-
 /** Ask for the targets, and return them with their ports. */
-function askTargets(forward: Entry, router: string): string[] {
+function askTargets(forward: Entry, router: string, outsidePorts: string): string[] {
   const { form } = forward;
   const stored = asList(forward.get("to")).map((text) => TARGET.exec(String(text))!);
   // Targets with different ports keep them in the text.
   const hasOnePort = new Set(stored.map(([, , port]) => port)).size === 1;
   const initial = stored.map(([whole, name]) => (hasOnePort ? name : whole)).join(", ");
-  const initialPort = (hasOnePort && stored[0][2]) || "";
+  const storedPort = (hasOnePort && stored[0][2]) || "";
+  // A target without a port uses the outside port, so it must get that one if the outside port changes.
+  const formerPort = String(forward.get("port"));
+  const isMoved =
+    formerPort !== outsidePorts && [formerPort, outsidePorts].every((text) => /^\d+$/.test(text));
+  const impliedPort = isMoved ? formerPort : "";
   const names = form.ask("to", {
     ...targetQuestion(form, router),
     initial,
@@ -98,8 +68,9 @@ function askTargets(forward: Entry, router: string): string[] {
   });
   const port = form.ask("target port", {
     label: "Target port",
-    initial: initialPort,
-    placeholder: "the outside port",
+    initial: storedPort,
+    placeholder: impliedPort || "the outside port",
+    error: /^\d*$/.test(form.answer("target port")) ? undefined : "Enter one port number, or nothing.",
     isNarrow: true,
   });
   // The name of a VM may contain spaces, so only commas separate the targets.
@@ -108,11 +79,21 @@ function askTargets(forward: Entry, router: string): string[] {
     .map((name) => name.trim())
     .filter(Boolean)
     .map((name) => completeTarget(form, router, name));
-  const texts = targets.map((name) => (port ? `${name}:${port}` : name));
-  if (names === initial && port === initialPort) return texts;
-  forward.set("to", texts.length === 1 && !stored.length ? texts[0] : texts);
-  warnOfAcls(form, targets, "the target port");
+  const texts = targets.map((name) => {
+    const suffix = port || (TARGET.exec(name)![2] ? "" : impliedPort);
+    return suffix ? `${name}:${suffix}` : name;
+  });
+  if (texts.join() !== asList(forward.get("to")).join())
+    forward.set("to", texts.length === 1 ? texts[0] : texts);
   return texts;
+}
+
+/** Describe a stored forward to the daemon. */
+function queryOf(forward: Entry, router: string): ForwardQuery | undefined {
+  const to = asList(forward.get("to")) as string[];
+  const protocol = (forward.get("protocol") ?? "tcp") as ForwardQuery["protocol"];
+  const replaces = Number(forward.path.at(-1));
+  return to.length ? { router, to, port: String(forward.get("port")), protocol, replaces } : undefined;
 }
 
 function askForward(forward: Entry, router: string): FileEdit[] {
@@ -128,10 +109,11 @@ function askForward(forward: Entry, router: string): FileEdit[] {
     { label: "Protocol", choices, isNarrow: true },
     withDefault("tcp"),
   );
-  const receivers = askTargets(forward, router).flatMap((target) =>
-    findReceivers(forward.form, router, target, ports),
-  );
-  const rules = askForwardRules(forward.form, receivers, protocol);
+  const former = queryOf(forward, router);
+  const to = askTargets(forward, router, ports);
+  const next = { router, to, port: ports, protocol, replaces: former?.replaces } as ForwardQuery;
+  const isSame = JSON.stringify(former) === JSON.stringify(next);
+  const rules = isSame ? [] : askForwardRules(forward.form, former, next);
   forward.ask("address", { label: "Outside address", placeholder: "that of the router", isNarrow: true });
   if (protocol !== "tcp") forward.drop("check");
   else
@@ -174,7 +156,35 @@ export const changeForward =
 
 export const deleteForward =
   (row: NatRow): FormFunction =>
-  (form) => [{ op: "remove", path: findForward(form, row).path }];
+  (form) => {
+    const forward = findForward(form, row);
+    const former = queryOf(forward, row.router)!;
+    const to = former.to.length > 1 ? askKeptTargets(form, former.to, row) : [];
+    if (!to.length) return [{ op: "remove", path: forward.path }, ...askForwardRules(form, former)];
+    if (to.length === former.to.length) return [];
+    return [
+      { op: "set", path: [...forward.path, "to"], value: to },
+      ...askForwardRules(form, former, { ...former, to }),
+    ];
+  };
+
+/** Ask which targets of a balanced forward to delete, and return the others. */
+function askKeptTargets(form: Form, targets: string[], row: NatRow): string[] {
+  const own = targets.findIndex((target) => {
+    const [, name, port] = TARGET.exec(target)!;
+    const names = [row.target, row.interface, row.interface.split(":")[0], row.inside.split(":")[0]];
+    return target === row.target || (names.includes(name) && port === row.inside.split(":")[1]);
+  });
+  const choices = targets.map((label, index) => ({ value: String(index), label }));
+  const question = {
+    label: "Targets to delete",
+    control: "checkboxes",
+    choices,
+    initial: String(own),
+  } as const;
+  const deleted = splitList(form.ask("targets", question));
+  return targets.filter((_, index) => !deleted.includes(String(index)));
+}
 
 function askFloatingIp(form: Form, router: string, former = ""): FileEdit[] {
   const parent = ["routers", router, "floating"];
@@ -183,7 +193,11 @@ function askFloatingIp(form: Form, router: string, former = ""): FileEdit[] {
   const typed = form.ask("target", { ...targetQuestion(form, router), initial, path: [...parent, address] });
   const value = typed && completeTarget(form, router, typed);
   if (address === former && value === initial) return [];
-  warnOfAcls(form, [value], "every port that no rule blocks");
+  warnOfUnguarded(
+    form,
+    lookUpRules(form, "floating", { router, to: [value] }),
+    "every port that no rule blocks",
+  );
   const removal: FileEdit[] =
     former && former !== address ? [{ op: "remove", path: [...parent, former] }] : [];
   return [{ op: "set", path: [...parent, address], value }, ...removal];

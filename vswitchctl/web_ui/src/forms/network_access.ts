@@ -1,10 +1,11 @@
 /** Give a new network for VMs the host port and the ACLs that an existing one, its sibling, has. */
 
+import ipaddr from "ipaddr.js";
 import type { FileEdit } from "../editor/files";
 import { asList, type KeyPath, valueAt } from "../editor/yaml_values";
-import { peerKey, rulesOf, usersOf } from "./acl_facts";
+import { offerUnusedAcls, peerKey, rulesOf } from "./acl_facts";
 import type { Entry, Form, Subject } from "./form";
-import { namesOf, unusedName } from "./names";
+import { listSome, namesOf, unusedName } from "./names";
 
 /** IFNAMSIZ of Linux, without the final zero. */
 const MAX_DEVICE_NAME = 15;
@@ -77,14 +78,59 @@ export function askAclCopy(entry: Entry, network: string, sibling: string): File
   return [{ op: "add", path: ["acls", name], value: rules }];
 }
 
-/** Return the host's devices in a network, and the ACL of its name if nothing else uses that. */
-export function findAccessOf(subject: Subject, network: string): KeyPath[] {
+/** Return the host's devices in a network. */
+export function findHostPorts(subject: Subject, network: string): KeyPath[] {
   const devices = hostDevices(subject).filter((device) => device.network === network);
-  const paths: KeyPath[] = devices.map(({ parent, name }) => {
+  return devices.map(({ parent, name }) => {
     const isOnlyDevice = keysAt(subject.written, parent).length === 1;
     return isOnlyDevice ? parent.slice(0, -1) : [...parent, name];
   });
-  const acls = subject.topology.networks?.[network].portgroups?.default?.acls ?? [];
-  if (acls.includes(network) && usersOf(subject, network).length === 1) paths.push(["acls", network]);
-  return paths;
+}
+
+/** Offer to delete the ACLs that the forms have named after a network or its port groups. */
+export function offerAclsOf(form: Form, network: string): FileEdit[] {
+  const { networks = {}, acls } = form.subject.topology;
+  const stems = [network, ...namesOf(networks[network].portgroups).map((group) => `${group}-rest`)];
+  const ofNetwork = ({ name }: { name: string }) => name.startsWith(`${network}/`);
+  const used = form.subject.users.filter(ofNetwork).flatMap((user) => user.acls);
+  const isNamed = (acl: string) =>
+    acl === network || (used.includes(acl) && stems.some((stem) => acl.startsWith(stem)));
+  return offerUnusedAcls(form, namesOf(acls).filter(isNamed), ofNetwork);
+}
+
+/** Return the address that has the same place in the IPv4 subnet `next` as `text` has in `former`. */
+export function moveAddress(text: string, former: string, next: string): string {
+  const [address, length] = text.split("/");
+  if (!ipaddr.IPv4.isValidFourPartDecimal(address) || ![former, next].every(isIpv4Subnet)) return text;
+  if (!ipaddr.IPv4.parse(address).match(ipaddr.IPv4.parseCIDR(former))) return text;
+  const [start, prefix] = ipaddr.IPv4.parseCIDR(next);
+  const mask = ipaddr.IPv4.subnetMaskFromPrefixLength(Math.max(prefix, Number(former.split("/")[1]))).octets;
+  const octets = ipaddr.IPv4.parse(address).octets.map(
+    (octet, index) => start.octets[index] | (octet & ~mask[index]),
+  );
+  return octets.join(".") + (length ? `/${prefix}` : "");
+}
+
+const isIpv4Subnet = (text: string) => ipaddr.IPv4.isValidCIDRFourPartDecimal(text);
+
+/** Offer to move the addresses that the file gives to the members of a network. */
+export function offerRenumbering(form: Form, network: string, move: (address: string) => string): FileEdit[] {
+  const { written } = form.subject;
+  const pathsBelow = (parent: KeyPath) => keysAt(written, parent).map((key) => [...parent, key]);
+  const interfaces = pathsBelow(["nodes"])
+    .flatMap((node) => pathsBelow([...node, "interfaces"]))
+    .filter((path) => valueAt(written, [...path, "network"]) === network);
+  const paths = [
+    ...interfaces.map((path) => [...path, "ip"]),
+    ...pathsBelow(["networks", network, "addresses"]),
+  ];
+  const edits = paths.flatMap((path): FileEdit[] => {
+    const former = asList(valueAt(written, path)).map(String);
+    const moved = former.map(move);
+    return moved.join() === former.join()
+      ? []
+      : [{ op: "set", path, value: moved.length > 1 ? moved : moved[0] }];
+  });
+  const hint = `They become ${listSome(edits.map(({ value }) => String(value)))}.`;
+  return form.offer("renumber", "Move the fixed addresses to the new subnet", hint, edits);
 }

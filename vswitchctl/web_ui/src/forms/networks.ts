@@ -3,8 +3,18 @@
 import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
 import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, splitList, WORDS } from "./form";
-import { listSome, namesOf } from "./names";
-import { askAclCopy, askHostPort, findAccessOf } from "./network_access";
+import { listSome, namesOf, unusedName } from "./names";
+import {
+  askAclCopy,
+  askHostPort,
+  findHostPorts,
+  moveAddress,
+  offerAclsOf,
+  offerRenumbering,
+} from "./network_access";
+
+/** The choice that creates a router. It is not a valid name. */
+const NEW_ROUTER = "+";
 
 /** Return the first address of each IPv4 subnet, which is the customary address of a gateway. */
 function firstAddresses(subnets: string): string {
@@ -19,8 +29,11 @@ function firstAddresses(subnets: string): string {
 /** Return the place at which a router lists a network. */
 function findInRouters({ subject: { written } }: Form, network: string) {
   for (const router of namesOf(valueAt(written, ["routers"]) as object)) {
-    const index = asList(valueAt(written, ["routers", router, "networks"])).indexOf(network);
-    if (index >= 0) return { router, path: ["routers", router, "networks", index] };
+    const networks = asList(valueAt(written, ["routers", router, "networks"]));
+    const index = networks.indexOf(network);
+    // A router cannot exist without a network.
+    if (index >= 0)
+      return { router, path: ["routers", router, ...(networks.length > 1 ? ["networks", index] : [])] };
   }
 }
 
@@ -29,14 +42,20 @@ function askRouter(form: Form, network: string, isNew: boolean, sibling = "") {
   const current = isNew ? undefined : findInRouters(form, network);
   const edits: FileEdit[] = [];
   const isOutside = Object.values(routers).some(({ outside }) => outside === network);
-  if (isOutside || !namesOf(routers).length) return { isRouted: isOutside, edits };
-  const choices = [{ value: "", label: "none" }, ...namesOf(routers)];
-  const initial = (current ?? findInRouters(form, sibling))?.router;
+  // An adopted network has its way out in libvirt, which a further network cannot share.
+  const needsExit = Boolean(sibling) && !Object.values(routers).some(({ outside }) => outside);
+  if (isOutside || !(namesOf(routers).length || needsExit)) return { isRouted: isOutside, edits };
+  const exit = needsExit ? [{ value: NEW_ROUTER, label: "a new one, with NAT through the host" }] : [];
+  const choices = [{ value: "", label: "none" }, ...namesOf(routers), ...exit];
+  const initial = needsExit ? NEW_ROUTER : (current ?? findInRouters(form, sibling))?.router;
   const router = form.ask("router", { label: "Router", choices, initial, isNarrow: true });
   if (current && router !== current.router) edits.push({ op: "remove", path: current.path });
-  if (router && router !== current?.router)
+  if (router === NEW_ROUTER) {
+    const path = ["routers", unusedName(network, namesOf(routers))];
+    edits.push({ op: "add", path, value: { networks: [network], through_host: true } });
+  } else if (router && router !== current?.router)
     edits.push({ op: "insert", path: ["routers", router, "networks"], value: network });
-  return { isRouted: Boolean(router), edits };
+  return { isRouted: Boolean(router), isDetached: current && !router, edits };
 }
 
 /** Return the nodes of the file that carry tagged networks. Each LAN is a group, and the uplinks are another. */
@@ -82,10 +101,17 @@ function warnOfJoinedVms({ subject, warnings }: Form, network: string): void {
 function askNetwork(network: Entry, name: string, isNew: boolean, sibling?: string): FileEdit[] {
   const { form } = network;
   const subnets = network.ask("subnets", { label: "Subnets", hint: "For example 10.1.0.0/24" }, WORDS);
-  const { isRouted, edits } = askRouter(form, name, isNew, sibling);
+  const { isRouted, isDetached, edits } = askRouter(form, name, isNew, sibling);
+  const [former = "", next = ""] = [WORDS.read(network.get("subnets")), subnets].map((text) =>
+    splitList(text).find((subnet) => !subnet.includes(":")),
+  );
+  const move = (address: string) => moveAddress(address, former, next);
   const gateway = { label: "Gateway", initial: firstAddresses(subnets), isRequired: true, isNarrow: true };
-  if (isRouted) network.ask("gateway", gateway, WORDS);
-  else network.drop("gateway");
+  const proposed = asList(network.get("gateway")).map(String).map(move).join(", ");
+  if (isDetached) network.drop("gateway");
+  else if (isRouted || proposed)
+    network.ask("gateway", { ...gateway, proposed, isRequired: isRouted }, WORDS);
+  if (!isNew) edits.push(...offerRenumbering(form, name, move));
   const vlans = askVlans(form, name, isNew);
   const initial = sibling && "on";
   network.askFlag("dhcp", { label: "Serve DHCP and DNS", initial });
@@ -130,8 +156,8 @@ export const deleteNetwork =
     warnOfJoinedVms(form, name);
     const tags = [...trunkGroups(form).values()].flat().map((node) => tagPath(node, name));
     const inRouter = findInRouters(form, name);
-    const paths = [path, ...findAccessOf(form.subject, name)];
+    const paths = [path, ...findHostPorts(form.subject, name)];
     if (inRouter) paths.push(inRouter.path);
     paths.push(...tags.filter((tag) => valueAt(written, tag)));
-    return paths.map((path) => ({ op: "remove", path }));
+    return [...paths.map((path): FileEdit => ({ op: "remove", path })), ...offerAclsOf(form, name)];
   };

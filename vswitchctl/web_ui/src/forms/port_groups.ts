@@ -2,7 +2,7 @@
 
 import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
-import { askDefaultRule, hasRules, rulesOf } from "./acl_facts";
+import { askDefaultRule, hasRules, offerUnusedAcls, rulesOf } from "./acl_facts";
 import { Entry, type FormFunction, splitList, WORDS } from "./form";
 import { listSome, namesOf, unusedName } from "./names";
 
@@ -90,5 +90,10 @@ export const deletePortGroup =
       form.warnings.push(
         `A VM that joins network ${network} without a port group then gets no ACLs or rate limits.`,
       );
-    return [{ op: "remove", path }];
+    const acls = asList(valueAt(form.subject.topology, [...path, "acls"])) as string[];
+    const added = acls.filter((acl) => acl.startsWith(`${name}-rest`));
+    return [
+      { op: "remove", path },
+      ...offerUnusedAcls(form, added, (user) => user.name === `${network}/${name}`),
+    ];
   };

@@ -5,9 +5,9 @@ import {
   askDefaultRule,
   describeRule,
   type Direction,
+  findPlace,
   hasRules,
   listUsers,
-  matchesAll,
   peerKey,
   type Rule,
   rulesOf,
@@ -57,7 +57,7 @@ export function askMatch(rule: Entry, direction: Direction, observed?: Observed 
   return protocol;
 }
 
-function askRule(rule: Entry): { direction: Direction; action: string } {
+function askRule(rule: Entry) {
   const direction = rule.ask("direction", { label: "Direction", choices: DIRECTIONS, isNarrow: true });
   const action = rule.ask("action", {
     label: "Action",
@@ -68,25 +68,22 @@ function askRule(rule: Entry): { direction: Direction; action: string } {
   if (stored && stored !== direction) rule.drop(peerKey(stored));
   askMatch(rule, direction as Direction);
   rule.askDescription();
-  rule.askFlag("stateful", { label: "Track connections (stateful)", isNarrow: true }, true);
+  const stateful = rule.askFlag("stateful", { label: "Track connections (stateful)", isNarrow: true }, true);
   rule.askFlag("log", { label: "Log the packets", isNarrow: true });
-  return { direction: direction as Direction, action };
-}
-
-/** Choose the index at which a new rule overrides no rule that blocks particular traffic, as `acl add` does. */
-function defaultIndex(rules: Rule[], direction: Direction, action: string): number {
-  if (action !== "allow") return 0;
-  const last = rules.findLast((rule) => rule.direction === direction);
-  return last && last.action !== "allow" && matchesAll(last) ? rules.indexOf(last) : rules.length;
+  return { direction: direction as Direction, action: action as Rule["action"], stateful };
 }
 
 /** Ask for the index of a rule among `others`, which are all other rules of its ACL. */
 function askPosition(form: Form, others: Rule[], initial: number): number {
   if (!others.length) return 0;
   const labels = [...others.map((rule) => `before “${describeRule(rule)}”`), "last"];
-  const choices = labels.map((label, index) => ({ value: String(index), label: `${index + 1}: ${label}` }));
+  // A choice names the next rule, so that it stays valid if someone else inserts another.
+  const values = labels.map(
+    (label, index) => label + labels.slice(0, index).filter((one) => one === label).length,
+  );
+  const choices = labels.map((label, index) => ({ value: values[index], label: `${index + 1}: ${label}` }));
   const hint = "The first rule that matches a packet decides.";
-  return Number(form.ask("position", { label: "Position", choices, initial: String(initial), hint }));
+  return values.indexOf(form.ask("position", { label: "Position", choices, initial: values[initial], hint }));
 }
 
 /** Return the users of an ACL that have no rule for a direction in any other ACL. */
@@ -146,30 +143,33 @@ export const addRule =
     const others = chosen === NEW_ACL ? [] : rulesOf(form.subject, acl);
     if (chosen) introduce(form, acl);
     const rule = new Entry(form, ["acls", acl, others.length]);
-    const { direction, action } = askRule(rule);
-    rule.placeAt(askPosition(form, others, defaultIndex(others, direction, action)));
-    warnOfFirstRule(form, acl, others, direction);
+    const kind = askRule(rule);
+    const place = others.length ? findPlace(form, { acl: [acl], ...kind }) : undefined;
+    rule.placeAt(askPosition(form, others, place?.index ?? others.length));
+    warnOfFirstRule(form, acl, others, kind.direction);
     return rule.edits();
   };
 
 /** Return a rule by its number, which starts at 1, and the other rules of its ACL. */
 function findRule(form: Form, acl: string, number: number) {
-  const rule = form.existing(["acls", acl, number - 1], `Rule ${number} of ACL ${acl}`);
-  const others = rulesOf(form.subject, acl).toSpliced(number - 1, 1);
+  const noun = `Rule ${number} of ACL ${acl}`;
+  const position = form.follow(["acls", acl], number - 1, noun);
+  const rule = form.existing(["acls", acl, position], noun);
+  const rules = rulesOf(form.subject, acl);
   introduce(form, acl);
-  return { rule, others, stored: rulesOf(form.subject, acl)[number - 1] };
+  return { rule, position, others: rules.toSpliced(position, 1), stored: rules[position] };
 }
 
 export const changeRule =
   (acl: string, number: number): FormFunction =>
   (form) => {
-    const { rule, others, stored } = findRule(form, acl, number);
+    const { rule, position, others, stored } = findRule(form, acl, number);
     const { direction } = askRule(rule);
-    const index = askPosition(form, others, number - 1);
+    const index = askPosition(form, others, position);
     const isTurned = direction !== stored.direction;
     if (isTurned) warnOfFirstRule(form, acl, others, direction);
     const replacement = isTurned ? replaceLastRule(form, acl, others, stored) : [];
-    const move: FileEdit[] = index === number - 1 ? [] : [{ op: "move", path: rule.path, index }];
+    const move: FileEdit[] = index === position ? [] : [{ op: "move", path: rule.path, index }];
     const edits = [...rule.edits(), ...move, ...replacement];
     rule.placeAt(index);
     return edits;
@@ -177,7 +177,10 @@ export const changeRule =
 
 export const moveRule =
   (acl: string, number: number, step: 1 | -1): FormFunction =>
-  (form) => [{ op: "move", path: findRule(form, acl, number).rule.path, index: number - 1 + step }];
+  (form) => {
+    const { rule, position } = findRule(form, acl, number);
+    return [{ op: "move", path: rule.path, index: Math.max(0, position + step) }];
+  };
 
 export const deleteRule =
   (acl: string, number: number): FormFunction =>

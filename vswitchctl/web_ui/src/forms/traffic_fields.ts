@@ -3,7 +3,7 @@
 import type { Schemas } from "../api/client";
 import { asList } from "../editor/yaml_values";
 import { type Entry, PORTS, type Question, splitList, type Subject, withDefault } from "./form";
-import { endpointChoices, namesOf, portGroupNames } from "./names";
+import { completeName, endpointChoices, namesOf, portGroupNames } from "./names";
 
 const PROTOCOLS = ["any", "tcp", "udp", "sctp", "icmp", "icmpv6"];
 const PORT_PROTOCOLS = ["tcp", "udp", "sctp"];
@@ -132,5 +132,9 @@ export function askPeer(
         isRequired: true,
         isNarrow: true,
       });
-  return { value: writePeer({ kind, name }), isChanged: kind !== current.kind || name !== current.name };
+  const full = kind === "interface" ? completeName(form.subject.interfaces, name) : name;
+  return {
+    value: writePeer({ kind, name: full }),
+    isChanged: kind !== current.kind || name !== current.name,
+  };
 }

@@ -2,19 +2,18 @@
 
 import { useMemo, useState } from "preact/hooks";
 import { Empty, Loading, Notice, Tabs, View } from "../components";
-import { faults } from "../state/health";
+import { isEndpoint, nodeIdOf, objectOf } from "../objects/nodes";
 import { doubt } from "../state/summary";
 import { migrations, networks, routers } from "../state/inventory";
 import { href, navigate, route } from "../state/router";
 import { isTenant } from "../state/session";
 import { tenantColor, tenantNames } from "../state/tenants";
 import { Canvas } from "./canvas";
-import { nodeId } from "./faults";
 import { Inspector } from "./inspector";
 import { logicalScene } from "./logical";
 import { physicalScene } from "./physical";
 import { type Card, type Item, MAX_UNFOLDED_NODES, type Scene } from "./scene";
-import { isEndpoint, site } from "./site";
+import { site } from "./site";
 
 function itemsOf(cards: Card[]): Item[] {
   return cards.flatMap((card) => [card, ...card.chips]);
@@ -56,9 +55,7 @@ export function MapView() {
       folding.groups?.[id] ?? (foldsAll && id !== `host/${selectedDevice?.host}`);
     if (isPhysical) return physicalScene(site.value, { tenant, isFolded });
     return (
-      networkList &&
-      routerList &&
-      logicalScene(site.value, networkList, routerList, faults.value, { tenant, isFolded })
+      networkList && routerList && logicalScene(site.value, networkList, routerList, { tenant, isFolded })
     );
   }, [site.value, isPhysical, networkList, routerList, tenant, folding, selectedDevice?.host]);
 
@@ -69,7 +66,7 @@ export function MapView() {
   const marks = useMemo(() => {
     const marks = new Map<string, string>();
     for (const move of moving) {
-      marks.set(`node/${nodeId(move)}`, "migrating");
+      marks.set(`node/${nodeIdOf(move)}`, "migrating");
       marks.set(`host/${move.to_host}`, "receiving");
     }
     return marks.set(selected, `selected ${marks.get(selected) ?? ""}`);
@@ -125,7 +122,7 @@ export function MapView() {
             {doubt.value && <p>{doubt.value}</p>}
             {moving.map((move) => (
               <p key={move.id}>
-                {move.domain} is migrating from {move.from_host} to {move.to_host}.
+                {objectOf(move)?.name} is migrating from {move.from_host} to {move.to_host}.
               </p>
             ))}
           </div>
@@ -199,7 +196,7 @@ function Legend({
           <b class="key-unknown">?</b>unknown
         </span>
         <span>
-          <b class="key-degraded">!</b>degraded
+          <b class="key-degraded">!</b>degraded or at risk
         </span>
         <span>
           <b class="key-down">×</b>fault

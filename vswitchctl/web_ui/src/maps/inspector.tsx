@@ -4,24 +4,18 @@ import { X } from "lucide-preact";
 import type { ComponentChildren } from "preact";
 import { Facts, Remedy, StateBadge, TenantBadge } from "../components";
 import { formatRate } from "../format";
-import { portRates } from "../state/inventory";
 import { href, objectHref } from "../state/router";
 import { FlowsButton } from "../views/flow_links";
 import { type Item, kindName } from "./scene";
-import { isEndpoint, site } from "./site";
+import { isEndpoint, ratesOf } from "../objects/nodes";
+import { site } from "./site";
 import type { SiteNode } from "./site_types";
 
 const MAX_LISTED_FAULTS = 4;
 
-/** Return the sum of the rates of a node's links in both directions, or "" if no host reports a rate. */
 function describeRate(node: SiteNode): string {
-  const links = new Set(site.value.cables.get(node)?.map(({ link }) => link.id));
-  const ports = (portRates.data.value ?? []).filter(({ topology, entity }) =>
-    links.has(`${topology}/${entity}`),
-  );
-  return ports.length
-    ? formatRate(ports.reduce((sum, port) => sum + port.rx_bytes_per_second + port.tx_bytes_per_second, 0))
-    : "";
+  const rates = ratesOf([node]);
+  return rates ? formatRate(rates.sent + rates.received) : "";
 }
 
 function describeEmulation(node: SiteNode): string {

@@ -1,7 +1,6 @@
 /** Builds the logical map: the outside, and the routers, networks and endpoints of each tenant. */
 
 import type { Schemas } from "../api/client";
-import { degraded } from "./faults";
 import {
   type Card,
   type Group,
@@ -11,8 +10,10 @@ import {
   type Scene,
   type SceneOptions,
 } from "./scene";
-import { byName, isEndpoint } from "./site";
-import type { Fault, Site, SiteNode } from "./site_types";
+import { isEndpoint } from "../objects/nodes";
+import { byName } from "../format";
+import { troubleOf } from "./site";
+import type { Site } from "./site_types";
 
 type Network = Schemas["NetworkView"];
 type Router = Schemas["RouterView"];
@@ -25,15 +26,12 @@ export function logicalScene(
   site: Site,
   networks: readonly Network[],
   routers: readonly Router[],
-  faults: readonly Fault[],
   { tenant, isFolded }: SceneOptions,
 ): Scene {
-  const faultsByEntity = Map.groupBy(faults, (fault) => `${fault.topology}/${fault.entity}`);
   const cards = new Map<string, Card>();
   function addCard(kind: "network" | "router", view: Network | Router, details: string[]) {
     const { topology, name, status, reason } = view;
     const id = `${kind}/${topology}/${name}`;
-    const faults = [...(faultsByEntity.get(`${topology}/${view.entity}`) ?? [])];
     cards.set(id, {
       id,
       kind,
@@ -41,7 +39,7 @@ export function logicalScene(
       tenant: view.tenant,
       status,
       reason,
-      faults,
+      ...troubleOf(topology, view.entity),
       details,
       object: { kind, topology, name },
       chips: [],
@@ -57,18 +55,12 @@ export function logicalScene(
 
   const networkCard = (topology: string, name: string) => cards.get(`network/${topology}/${name}`);
   for (const node of [...site.nodes.values()].filter(isEndpoint)) {
-    const item = { ...nodeItem(node), faults: [...node.faults, ...hostFaults(site, node)] };
+    const item = nodeItem(node);
     node.networks.forEach((name, index) => {
       const address = node.attachments.find(({ network }) => network === name)?.addresses?.[0];
       const note = [address, site.hosts.size > 1 && node.host].filter(Boolean).join(" · ");
       networkCard(node.topology, name)?.chips.push({ ...item, note, key: `${node.id}#${index}` });
     });
-  }
-  // This map has no uplinks or tunnels, so their faults mark the networks that they carry.
-  for (const fault of faults.filter(({ kind }) =>
-    ["uplink", "bond", "vlan", "tunnel", "link"].includes(kind),
-  )) {
-    for (const name of fault.networks) networkCard(fault.topology, name)?.faults.push(degraded(fault));
   }
 
   const shared = new Set<Card>();
@@ -117,9 +109,4 @@ function asOutside(card: Card): Card {
 function shorten(lines: readonly string[]): string[] {
   if (lines.length <= MAX_LISTED_LINES) return [...lines];
   return [...lines.slice(0, 1), `and ${lines.length - 1} more`];
-}
-
-/** Return the faults that stop the whole host of an endpoint. */
-function hostFaults(site: Site, node: SiteNode): Fault[] {
-  return site.hosts.get(node.host)?.faults.filter(({ kind }) => kind === "host" || kind === "switch") ?? [];
 }

@@ -14,7 +14,7 @@ import {
   type Scene,
   type SceneOptions,
 } from "./scene";
-import { isEndpoint } from "./site";
+import { isEndpoint } from "../objects/nodes";
 import type { Site, SiteHost, SiteNode } from "./site_types";
 
 export function physicalScene(site: Site, { tenant, isFolded }: SceneOptions): Scene {

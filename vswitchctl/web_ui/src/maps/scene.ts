@@ -5,7 +5,8 @@
  * each attached endpoint. Only cards are joined by lines, so a map with 1,000 VMs has few lines.
  */
 
-import { worstHealth } from "../state/health";
+import { ALARMS } from "../objects/health";
+import { KIND_TITLES } from "../objects/nodes";
 import type { ObjectRef } from "../state/router";
 import { IN_SYNC } from "./site";
 import type { Condition, SiteNode } from "./site_types";
@@ -68,36 +69,29 @@ export interface SceneOptions {
 /** A map with more nodes than this starts with folded groups. */
 export const MAX_UNFOLDED_NODES = 120;
 
-export const NO_CONDITION: Condition = { status: "", reason: "", faults: [] };
-
-const KIND_NAMES: Record<string, string> = {
-  vm: "VM",
-  lan: "physical LAN",
-  tun: "TUN device",
-  "host-port": "host port",
-  "linux-bridge": "Linux bridge",
-  outside: "outside network",
-};
+export const NO_CONDITION: Condition = { status: "", reason: "", health: "", faults: [] };
 
 export function kindName(kind: string): string {
-  return KIND_NAMES[kind] ?? kind;
+  if (kind === "lan") return "physical LAN";
+  return kind === "outside" ? "outside network" : (KIND_TITLES[kind] ?? kind);
 }
 
 export function nodeItem(node: SiteNode): Item {
-  const { kind, name, topology, tenant, status, reason, faults } = node;
+  const { kind, name, topology, tenant, status, reason, health, faults } = node;
   // The API derives a LAN such as "VLAN 10" from the uplinks. Such a LAN has no detail view.
   const object: ObjectRef | undefined = name.includes(" ") ? undefined : { kind: "node", topology, name };
-  return { id: `node/${node.id}`, kind, name, tenant, status, reason, faults, node, object };
+  return { id: `node/${node.id}`, kind, name, tenant, status, reason, health, faults, node, object };
 }
 
 /** Return the health and the sync status of an object, omitting the values that need no attention. */
-export function statesOf({ status, faults }: Condition): string[] {
-  return [faults.length ? worstHealth(faults) : "", status === IN_SYNC ? "" : status].filter(Boolean);
+export function statesOf({ status, health }: Condition): string[] {
+  return [health, status === IN_SYNC ? "" : status].filter(Boolean);
 }
 
 /** Return the condition of one symbol that stands for several objects. The first object has priority. */
 export function combine(conditions: Condition[]): Condition {
   const unsynced = conditions.find(({ status }) => status && status !== IN_SYNC);
   const { status, reason } = unsynced ?? conditions[0] ?? NO_CONDITION;
-  return { status, reason, faults: conditions.flatMap(({ faults }) => faults) };
+  const health = ALARMS.find((state) => conditions.some(({ health }) => health === state)) ?? "";
+  return { status, reason, health, faults: conditions.flatMap(({ faults }) => faults) };
 }

@@ -51,6 +51,7 @@ const STATE_SYMBOLS: Record<string, string> = {
   down: "×",
   failed: "×",
   degraded: "!",
+  "at-risk": "!",
   bypasses: "!",
   unknown: "?",
   stale: "?",

@@ -2,13 +2,12 @@
 
 import type { Schemas } from "../api/client";
 
-export type Fault = Schemas["HealthView"];
-
-/** The sync status of an object, and the faults that affect the object. */
+/** The sync status and the health of an object, and the faults that affect the object. */
 export interface Condition {
   status: string;
   reason: string;
-  faults: Fault[];
+  health: string;
+  faults: Schemas["HealthView"][];
 }
 
 export type SiteHost = Condition & { name: string };

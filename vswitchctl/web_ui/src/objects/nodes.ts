@@ -10,7 +10,7 @@ import type { ObjectRef } from "../state/router";
 export type MapNode = Schemas["MapNode"];
 type Domain = Schemas["VmView"];
 
-const KIND_TITLES: Record<string, string> = {
+export const KIND_TITLES: Record<string, string> = {
   vm: "VM",
   domain: "VM",
   lan: "LAN",

@@ -5,7 +5,6 @@ import ipaddr from "ipaddr.js";
 import * as inventory from "../state/inventory";
 import type { ObjectKind, ObjectRef } from "../state/router";
 import { domainOf, idOf, kindTitle, nodes, unmanagedDomains } from "./nodes";
-import { uplinkVlansOf } from "./vlans";
 
 export interface SearchEntry {
   object: ObjectRef;
@@ -80,7 +79,10 @@ const entries = computed((): SearchEntry[] => {
   const addressesOf = (rules: typeof natRules = []) => rules.map((rule) => rule.address);
   return [
     ...list(inventory.hosts).map((host) =>
-      entry("host", host, [host.address.replace(/^\[?(.*?)\]?:\d+$/, "$1")]),
+      entry("host", host, [
+        host.address.replace(/^\[?(.*?)\]?:\d+$/, "$1"),
+        ...list(inventory.documents).map(({ hosts }) => withoutPrefix(hosts?.[host.name]?.address ?? "")),
+      ]),
     ),
     ...nodes.value.map((node) => ({
       ...entry("node", node, [
@@ -101,7 +103,7 @@ const entries = computed((): SearchEntry[] => {
     ...list(inventory.networks).map((network) =>
       entry("network", network, [
         ...network.subnets,
-        ...uplinkVlansOf(network).map((tag) => `VLAN ${tag}`),
+        ...network.uplink_vlans.map((tag) => `VLAN ${tag}`),
         network.description,
       ]),
     ),

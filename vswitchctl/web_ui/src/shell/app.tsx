@@ -8,13 +8,13 @@ import { PendingConfirmations } from "../editor";
 import type { ViewName } from "../state/manual";
 import { watchedResources } from "../state/resource";
 import { route } from "../state/router";
-import { caller, isTenant } from "../state/session";
+import { isTenant } from "../state/session";
 import { SearchView } from "../views/search";
 import { Header } from "./header";
 import { Login } from "./login";
 import { NAVIGATION } from "./navigation";
 import { Sidebar } from "./sidebar";
-import { isLoaded, startError } from "./start";
+import { identifiedToken, isLoaded, startError } from "./start";
 
 function CurrentView({ name }: { name: string }) {
   const [error] = useErrorBoundary(reportError);
@@ -83,6 +83,6 @@ function Shell() {
 
 export function App() {
   if (!token.value) return <Login />;
-  if (caller.value) return <Shell />;
+  if (token.value === identifiedToken.value) return <Shell />;
   return <main>{startError.value ? <Notice tone="bad">{startError.value}</Notice> : <Loading />}</main>;
 }

@@ -3,6 +3,7 @@
 import { LogOut, Menu, Moon, Search, Sun } from "lucide-preact";
 import { useEffect, useRef } from "preact/hooks";
 import { logOut } from "../api/client";
+import { drafts, removeDrafts } from "../editor/drafts";
 import { streamError } from "../state/events";
 import { networkMap } from "../state/inventory";
 import { REFRESH_INTERVAL_MS } from "../state/resource";
@@ -62,6 +63,12 @@ function describeConnection(): [tone: string, text: string] {
   return ["ok", isTenant.value ? `● updated every ${REFRESH_INTERVAL_MS / 1000} seconds` : "● live"];
 }
 
+async function leave() {
+  if (drafts.value.size && !confirm("Logging out deletes the edits that you have not applied.")) return;
+  await removeDrafts();
+  logOut();
+}
+
 export function Header() {
   const { tone, text } = summary.value;
   const [connectionTone, connectionText] = describeConnection();
@@ -86,7 +93,7 @@ export function Header() {
       <button class="quiet" aria-label={themeLabel} title={themeLabel} onClick={toggleTheme}>
         {theme.value === "dark" ? <Sun /> : <Moon />}
       </button>
-      <button class="quiet" aria-label="Log out" title="Log out" onClick={logOut}>
+      <button class="quiet" aria-label="Log out" title="Log out" onClick={leave}>
         <LogOut />
       </button>
     </header>

@@ -3,6 +3,8 @@
 import { useEffect, useRef } from "preact/hooks";
 import { refusal, storeToken } from "../api/client";
 import { Notice } from "../components";
+import { drafts } from "../editor/drafts";
+import { caller } from "../state/session";
 import { Brand } from "./sidebar";
 
 export function Login() {
@@ -20,6 +22,11 @@ export function Login() {
         <Brand />
         <h1>Log in</h1>
         {refusal.value && <Notice tone="bad">{refusal.value}</Notice>}
+        {drafts.value.size > 0 && (
+          <Notice tone="info">
+            Your edits return when you log in under the same name: {caller.value?.name}
+          </Notice>
+        )}
         <label class="field">
           Token
           <input

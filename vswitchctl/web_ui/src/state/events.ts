@@ -29,14 +29,6 @@ export const events = signal<HostEvent[] | undefined>(undefined);
 export const streamError = signal("");
 export const pollError = signal("");
 
-const listeners = new Set<(event: HostEvent) => void>();
-
-/** Call `listener` for each new event. Return a function that ends the subscription. */
-export function onEvent(listener: (event: HostEvent) => void): () => void {
-  listeners.add(listener);
-  return () => void listeners.delete(listener);
-}
-
 /** Return the identity of an event. The host is omitted, because the stream does not name it. */
 export function eventKey({ number, time, kind }: HostEvent): string {
   return `${time} ${number} ${kind}`;
@@ -50,9 +42,7 @@ function record(received: HostEvent[], areNews: boolean): void {
   events.value = [...byKey.values()]
     .sort((a, b) => Date.parse(b.time) - Date.parse(a.time) || b.number - a.number)
     .slice(0, MAX_EVENTS);
-  if (!areNews) return;
-  for (const event of newEvents) for (const listener of listeners) listener(event);
-  if (newEvents.some((event) => !ROUTINE_KINDS.test(event.kind))) refresh();
+  if (areNews && newEvents.some((event) => !ROUTINE_KINDS.test(event.kind))) refresh();
 }
 
 export async function pollEvents(): Promise<never> {

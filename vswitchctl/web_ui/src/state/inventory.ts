@@ -36,7 +36,10 @@ export const learnedAddresses = new Resource(
   (options) => api.GET("/acls/names", options),
   COUNTER_INTERVAL_MS,
 );
-export const healthChecks = new Resource((options) => api.GET("/health", options), HEALTH_INTERVAL_MS);
+export const healthChecks = new Resource(
+  (options) => api.GET("/health:objects", options),
+  HEALTH_INTERVAL_MS,
+);
 export const portRates = new Resource(async (options) => {
   const reply = await unlessTenant(() => api.GET("/top", { ...options, params: { query: { by: "port" } } }));
   recordRates(reply.data ?? []);

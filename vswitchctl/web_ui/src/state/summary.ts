@@ -23,16 +23,13 @@ export const doubt = computed(() => {
 });
 
 function describeTroubles(): string[] {
-  const { hosts, nodes, links } = outOfSync.value;
   const reasons = problems.value.map((problem) => problem.reason);
+  // A tenant cannot read the status, which reports the objects that a host has failed to configure.
+  const failed = outOfSync.value.filter(({ status }) => isTenant.value && status === "failed");
   return [
     doubt.value,
     reasons.length > 1 ? `${reasons.length} problems: ${reasons[0]}` : reasons[0],
-    hosts.length === 1 && !reasons.length && `${hosts[0].name}: ${hosts[0].reason || hosts[0].status}`,
-    hosts.length > 1 && `${hosts.length} hosts not in sync`,
-    nodes.length === 1 && `${nodes[0].name} ${nodes[0].status}`,
-    nodes.length > 1 && `${count(nodes.length, "node")} not in sync`,
-    links.length > 0 && !nodes.length && `${count(links.length, "link")} not in sync`,
+    failed.length && `${count(failed.length, "object")} failed`,
   ].flatMap((text) => text || []);
 }
 

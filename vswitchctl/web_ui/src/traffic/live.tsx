@@ -1,12 +1,13 @@
 /** The live list of allowed and denied traffic on all hosts. */
 
 import { Pause, Play } from "lucide-preact";
-import { useMemo, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { api, unreachableHosts } from "../api/client";
 import { Badge, type Column, Notice, SourceLink, Table } from "../components";
 import { count } from "../format";
 import { AllowButton, buttonColumn, ChangeRuleButton } from "../forms";
-import { isEndpoint, nodeOf, site } from "../maps/site";
+import { isEndpoint } from "../objects/nodes";
+import { nodeOf, site } from "../maps/site";
 import { hosts, topologies } from "../state/inventory";
 import { useQuery } from "../state/resource";
 import { href, navigate } from "../state/router";
@@ -20,6 +21,9 @@ const POLL_INTERVAL_MS = 2000;
 
 /** A row has room for three lines, because the reason for a drop can be long. */
 const ROW_HEIGHT = 54;
+
+/** The rows outlive a visit to another view. */
+const history = new TrafficHistory();
 
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 
@@ -45,10 +49,9 @@ function endColumn(title: string, side: "source" | "to"): Column<TrafficRow> {
 
 /** Return the verdict. "sent" means that the ACLs of the destination have reported no verdict. */
 function verdictOf(row: TrafficRow): string {
-  const destination = site.value.nodes.get(nodeOf(`${row.topology}/${row.to}`));
-  return row.verdict === "allowed" && row.direction !== "in" && destination?.acls.length
-    ? "sent"
-    : row.verdict;
+  if (row.verdict !== "allowed" || row.direction === "in") return row.verdict;
+  if (!row.direction) return "translated";
+  return site.value.nodes.get(nodeOf(`${row.topology}/${row.to}`))?.acls.length ? "sent" : "allowed";
 }
 
 function toneOf(row: TrafficRow) {
@@ -61,7 +64,7 @@ function isBackground(row: TrafficRow): boolean {
   return row.verdict === "dropped" && !row.source && !row.to;
 }
 
-/** Check whether the topology has changed since the report. The rule may then have another number and line. */
+/** Check whether the topology has changed since the report. The rule may then have another line. */
 function isOutdated(row: TrafficRow): boolean {
   return Boolean(
     topologies.data.value?.some(
@@ -110,9 +113,7 @@ const COLUMNS: Column<TrafficRow>[] = [
       <>
         {ruleOf(row)}{" "}
         {isOutdated(row) ? (
-          <span class="soft" title="The topology has changed since this report.">
-            (outdated)
-          </span>
+          <span class="soft">(generation {row.generation})</span>
         ) : (
           <SourceLink topology={row.topology} source={row.line} />
         )}
@@ -127,29 +128,23 @@ const COLUMNS: Column<TrafficRow>[] = [
     value: (row) => row.count,
   },
   { title: "Seen", width: 0.85, value: (row) => (row.isCurrent ? "now" : CLOCK.format(row.time)) },
-  buttonColumn(
-    (row) => !isOutdated(row) && (row.rule > 0 || blockedInRow(row)) && <RowButtons {...row} />,
-    1.8,
-  ),
+  buttonColumn((row) => (row.rule > 0 || blockedInRow(row)) && <RowButtons {...row} />, 1.8),
 ];
 
 function openPath(row: TrafficRow): void {
-  const end = (name: string) => name && `${row.topology}/${name}`;
-  // A connection from the outside is addressed to the NAT address, and not to the interface.
-  const isTranslated = !row.source && !row.interface;
   navigate(
     href(["path"], {
-      from: end(row.source) || row.source_address,
+      from: row.trace_source,
       address: row.source && row.source_address,
-      to: (!isTranslated && end(row.to)) || row.to_address,
+      to: row.trace_to,
       protocol: row.protocol.replace("icmpv6", "icmp") || "unknown",
-      port: row.port,
+      port: row.trace_port,
     }),
   );
 }
 
 /** Read the traffic of all hosts. Also return the reasons why the list is incomplete. */
-async function readTraffic(history: TrafficHistory, signal: AbortSignal) {
+async function readTraffic(signal: AbortSignal) {
   const { data: reports = [], response } = await api.GET("/traffic", { signal });
   const gaps = [
     ...unreachableHosts(response).map(({ host, reason }) => ({ host, reason: `no report: ${reason}` })),
@@ -164,8 +159,7 @@ async function readTraffic(history: TrafficHistory, signal: AbortSignal) {
 }
 
 export function LiveTraffic() {
-  const history = useMemo(() => new TrafficHistory(), []);
-  const { data, error } = useQuery((signal) => readTraffic(history, signal), [], POLL_INTERVAL_MS);
+  const { data, error } = useQuery(readTraffic, [], POLL_INTERVAL_MS);
   const [frozenRows, setFrozenRows] = useState<TrafficRow[]>();
   const [verdict, setVerdict] = useState("");
   const [showsOthers, setShowsOthers] = useState(false);

@@ -1,6 +1,6 @@
 /** Finds the nodes and links of the physical map that a traced packet crosses. */
 
-import { nodeId } from "../maps/faults";
+import { nodeIdOf } from "../objects/nodes";
 import { nodeOf } from "../maps/site";
 import type { Site, SiteLink } from "../maps/site_types";
 import type { Trace } from "./endpoints";
@@ -26,7 +26,7 @@ export function pathMarks(
     path.slice(1).flatMap((stop, index) => cheapestLinks(site, path[index], stop, named));
 
   const failed = delivered ? undefined : (back ?? forth);
-  const faultyNode = failed?.fault ? site.nodes.get(nodeId(failed.fault)) : undefined;
+  const faultyNode = failed?.fault ? site.nodes.get(nodeIdOf(failed.fault)) : undefined;
   const uplink = faultyNode?.kind === "uplink" ? faultyNode : undefined;
   if (uplink && failed === forth) {
     const isLostBeforeBridge = linksAlong(stops.slice(-2)).some(({ a, b }) => a === uplink || b === uplink);

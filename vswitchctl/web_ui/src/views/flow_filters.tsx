@@ -46,7 +46,7 @@ const FURTHER_FILTERS: Filter[] = [
   {
     name: "source",
     label: "Set of flows",
-    choices: { "": "Installed", desired: "Compiled", diff: "Differences" },
+    choices: { "": "Installed", desired: "Compiled", diff: "Differences in own flows" },
   },
 ];
 

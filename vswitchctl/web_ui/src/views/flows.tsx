@@ -4,8 +4,10 @@ import { useState } from "preact/hooks";
 import { Badge, type Column, Dialog, Facts, Notice, SourceLink, Table, View } from "../components";
 import { formatBytes, formatCalls, formatNumber, formatRate } from "../format";
 import { type Flow, flowKey, type FlowPage, PAGE_SIZE, useFlows } from "../state/flows";
+import { faults } from "../state/health";
 import { route } from "../state/router";
 import { FlowFilters } from "./flow_filters";
+import { ProblemList } from "./problems";
 
 /** The words of most flows fit into two lines. */
 const ROW_HEIGHT = 46;
@@ -139,6 +141,7 @@ export function FlowsView() {
   return (
     <View title="Flows" fill>
       <FlowFilters />
+      <ProblemList items={faults.value.problems.filter(({ cause }) => cause.startsWith("foreign-flows:"))} />
       {page && page.missingHosts.length > 0 && (
         <Notice tone="warn">
           This view lacks the flows of hosts that do not reply: {page.missingHosts.join(", ")}.

@@ -3,9 +3,9 @@
 import { computed } from "@preact/signals";
 import type { Schemas } from "../api/client";
 import { Table, type Column } from "../components";
-import { allChecks, summarize } from "../objects/health";
+import { healthOf } from "../objects/health";
 import type { MapNode } from "../objects/nodes";
-import { documents } from "../state/inventory";
+import { documents, healthChecks } from "../state/inventory";
 import { InterfaceLink, stateColumn, topologyColumn } from "./columns";
 import { TableCard } from "./frames";
 
@@ -24,19 +24,8 @@ function listMirrors({ name: topology, nodes = {} }: { name: string; nodes?: obj
 
 const mirrors = computed(() => documents.data.value?.flatMap(listMirrors));
 
-function mirrorChecks(topology: string) {
-  return allChecks.value.filter((check) => check.kind === "mirror" && check.topology === topology);
-}
-
-const checksOf = (row: MirrorRow) => mirrorChecks(row.topology).filter((check) => check.name === row.to);
-
-/** Return the health of a sensor and of the paths to it. Only the sensor's own host can confirm that it works. */
-function sensorHealth(row: MirrorRow): string {
-  const { state, checks } = summarize(checksOf(row));
-  return state === "down" || checks.some(({ entity }) => entity === `interfaces/${row.to}`)
-    ? state
-    : "unknown";
-}
+const sensorHealth = ({ topology, to }: MirrorRow) =>
+  healthOf({ topology, entity: `mirrors/${to}` }, "unknown");
 
 const COLUMNS: Column<MirrorRow>[] = [
   { title: "Interface", value: (row) => row.name, render: (row) => <InterfaceLink {...row} />, width: 1.6 },
@@ -47,8 +36,8 @@ const COLUMNS: Column<MirrorRow>[] = [
     width: 1.6,
   },
   { title: "Copies", value: (row) => DIRECTIONS[row.direction ?? "both"], width: 1.9 },
-  stateColumn("Sensor health", sensorHealth),
-  { title: "Reason", value: (row) => checksOf(row).find((check) => check.reason)?.reason, width: 3 },
+  stateColumn("Sensor health", (row) => sensorHealth(row).state),
+  { title: "Reason", value: (row) => sensorHealth(row).checks[0]?.reason, width: 3 },
   topologyColumn,
 ];
 
@@ -59,7 +48,8 @@ export function MirrorTable() {
 }
 
 export function MirrorsCard({ node: { topology, interfaces } }: { node: MapNode }) {
-  if (!mirrorChecks(topology).length) return null; // Read the large topology documents only if needed.
+  // Read the large topology documents only if needed.
+  if (!healthChecks.data.value?.reports.some(({ kind }) => kind === "mirror")) return null;
   const rows = mirrors.value?.filter(
     (row) => row.topology === topology && (interfaces.includes(row.name) || interfaces.includes(row.to)),
   );

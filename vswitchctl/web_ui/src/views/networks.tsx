@@ -1,14 +1,14 @@
 /** The lists and the detail views of networks, addresses, port groups and QoS profiles. */
 
+import { Trash2 } from "lucide-preact";
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
 import { StarterButton } from "../editor";
 import { byName, formatNumber } from "../format";
-import { AddButton, buttonColumn, EntryButtons } from "../forms";
-import { healthOfEntity, healthOfNodes } from "../objects/health";
-import { idOf, nodeIdOf, nodes, nodesById, ratesOfInterfaces } from "../objects/nodes";
-import { uplinkVlansOf } from "../objects/vlans";
-import { addresses, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
+import { AddButton, buttonColumn, EntryButtons, FormButton } from "../forms";
+import { healthOf } from "../objects/health";
+import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
+import { addresses, documents, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
 import { AuditNotice } from "./acls";
 import {
   hostColumn,
@@ -49,6 +49,7 @@ function NetworkButtons({
       topology={topology}
       change={(forms) => forms.changeNetwork(name)}
       remove={(forms) => forms.deleteNetwork(name)}
+      listView="#networks"
       hasLabels={hasLabels}
     />
   );
@@ -67,6 +68,7 @@ function PortGroupButtons({
       topology={topology}
       change={(forms) => forms.changePortGroup(network, ownName)}
       remove={(forms) => forms.deletePortGroup(network, ownName)}
+      listView="#networks/port-groups"
       hasLabels={hasLabels}
     />
   );
@@ -74,10 +76,10 @@ function PortGroupButtons({
 
 export const NETWORK_COLUMNS: Column<Schemas["NetworkView"]>[] = [
   nameColumn("network"),
-  stateColumn("Health", (network) => healthOfEntity(network).state),
+  stateColumn("Health", (network) => healthOf(network).state),
   { ...tenantColumn, width: 0.9 },
   { title: "Subnets", value: (network) => network.subnets.join(", "), width: 1.5, wraps: true },
-  { title: "Uplink VLAN", value: (network) => uplinkVlansOf(network).join(", "), width: 1.1 },
+  { title: "Uplink VLAN", value: (network) => network.uplink_vlans.join(", "), width: 1.1 },
   linkColumn("Router", "router", (network) => network.routers, 0.8),
   { title: "DHCP", value: (network) => (network.dhcp ? "on" : "off"), width: 0.7 },
   { title: "Interfaces", value: (network) => network.endpoints, numeric: true },
@@ -129,6 +131,19 @@ const ADDRESS_COLUMNS: Column<Schemas["AddressView"]>[] = [
   { title: "MAC address", value: (row) => row.mac, width: 1.5 },
   hostColumn,
   sourceColumn,
+];
+
+const FIXED_COLUMNS: Column<{ topology: string; network: string; vm: string; ips: string[] }>[] = [
+  { title: "VM", value: (row) => row.vm },
+  { title: "Addresses", value: (row) => row.ips.join(", ") },
+  buttonColumn(({ topology, network, vm }) => (
+    <FormButton
+      icon={Trash2}
+      title={`Free the address of ${vm}`}
+      topology={topology}
+      form={(forms) => forms.freeAddress(network, vm)}
+    />
+  )),
 ];
 
 const PORT_GROUP_COLUMNS: Column<Schemas["PortGroupView"]>[] = [
@@ -241,11 +256,14 @@ export const NetworkDetail = detailView(
     const isInside = (row: { topology: string; network: string }) =>
       row.topology === topology && row.network === name;
     const members = findInterfaces(topology, isInside);
+    const entries = documents.data.value?.find((other) => other.name === topology)?.networks?.[name]
+      ?.addresses;
+    const fixed = Object.entries(entries ?? {}).map(([vm, ips]) => ({ topology, network: name, vm, ips }));
     const facts: Fact[] = [
       ["Subnets", network.subnets.join(", ")],
       ["Gateway", network.gateway.join(", ")],
       ["Router", objectLinks("router", topology, network.routers)],
-      ["Uplink VLAN", uplinkVlansOf(network).join(", ")],
+      ["Uplink VLAN", network.uplink_vlans.join(", ")],
       ["Internal VLAN", network.tag],
       ["MTU", network.mtu],
       ["DHCP and DNS", network.dhcp ? `on, with the domain ${network.dhcp}` : "off"],
@@ -257,7 +275,7 @@ export const NetworkDetail = detailView(
         object={network}
         facts={facts}
         actions={<NetworkButtons {...network} hasLabels />}
-        health={healthOfEntity(network)}
+        health={healthOf(network)}
         rates={ratesOfInterfaces(members)}
         notices={<AuditNotice members={members} />}
       >
@@ -278,6 +296,7 @@ export const NetworkDetail = detailView(
           rows={portGroups.data.value?.filter(isInside)}
           columns={PORT_GROUP_COLUMNS}
         />
+        <TableCard label="Fixed addresses" rows={fixed} columns={FIXED_COLUMNS} />
         <TableCard
           label="Addresses"
           rows={addresses.data.value?.filter(isInside)}
@@ -296,7 +315,7 @@ export const PortGroupDetail = detailView(
     return (
       <Detail
         kind="portgroup"
-        health={healthOfNodes(members.flatMap((member) => nodesById.value.get(nodeIdOf(member)) ?? []))}
+        health={healthOf({ topology, entity: `portgroups/${group.name}` })}
         object={group}
         actions={<PortGroupButtons {...group} hasLabels />}
         rates={ratesOfInterfaces(members)}

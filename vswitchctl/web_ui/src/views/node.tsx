@@ -7,7 +7,7 @@ import { VerifyButton } from "../actions/verify";
 import { api, body, type Schemas } from "../api/client";
 import { Notice, ObjectLink, objectLinks, StateBadge, type Column } from "../components";
 import { FormButton } from "../forms";
-import { allChecks, healthOfNode, summarize } from "../objects/health";
+import { healthOfNode } from "../objects/health";
 import {
   domainOf,
   domainsByUuid,
@@ -21,7 +21,7 @@ import {
   ratesOf,
   type MapNode,
 } from "../objects/nodes";
-import { natRules, vms } from "../state/inventory";
+import { documents, healthChecks, natRules, vms } from "../state/inventory";
 import { useQuery } from "../state/resource";
 import { href } from "../state/router";
 import { isOperator } from "../state/session";
@@ -69,6 +69,14 @@ function AddressButtons({ node }: { node: MapNode }) {
         form={(forms) => forms.fixAddress(nic.name)}
       />
     );
+  });
+}
+
+function listFixedAddresses(node: MapNode): string[] {
+  const { networks = {} } = documents.data.value?.find(({ name }) => name === node.topology) ?? {};
+  return interfacesOf(node).flatMap(({ network, domain, mac }) => {
+    const entries = networks[network]?.addresses ?? {};
+    return entries[`${domain}:${mac}`] ?? (Object.hasOwn(entries, domain) ? entries[domain] : []);
   });
 }
 
@@ -172,6 +180,7 @@ export const NodeDetail = detailView(
           ["Host", node.host && <ObjectLink kind="host" name={node.host} />],
           ["Networks", objectLinks("network", node.topology, node.networks)],
           ["Addresses", node.addresses.join(", ")],
+          ["Fixed addresses", node.kind === "vm" && listFixedAddresses(node).join(", ")],
         ]}
       >
         {isEndpoint(node) ? (
@@ -196,14 +205,14 @@ export const NodeDetail = detailView(
 export const DomainDetail = detailView(
   () => vms.data.value && [...domainsByUuid.value].map(([uuid, domain]) => ({ ...domain, name: uuid })),
   ({ object: { domain, host, state, uuid, nics } }) => {
-    const checks = allChecks.value.filter(
+    const checks = (healthChecks.data.value?.reports ?? []).filter(
       (check) => check.kind === "vm-interface" && check.host === host && check.name.startsWith(`${domain}:`),
     );
     return (
       <Detail
         kind="domain"
         object={{ name: domain }}
-        health={checks.length ? summarize(checks) : undefined}
+        health={checks.length ? { state: "", checks, risks: [] } : undefined}
         actions={<MigrateButton name={domain} host={host} isVm />}
         notices={
           !nics.some(nodeIdOf) && (

@@ -91,21 +91,14 @@ function ProblemCard({ title, items }: { title: string; items: ProblemItem[] }) 
   ) : null;
 }
 
-/** Return the objects that are not in sync. The objects of a host that is down are already one problem. */
+/** Return the objects behind the problem that a host is not in sync. */
 function syncItems(): ProblemItem[] {
-  const isHostDown =
-    problems.value.some(({ kind, severity }) => kind === "host" && severity === "down") ||
-    status.value?.maintenance?.some((host) => !host.reachable);
-  return Object.entries(outOfSync.value).flatMap(([section, objects]) =>
-    objects
-      .filter((object) => !(isHostDown && object.status === "stale"))
-      .map((object) => ({
-        ...object,
-        severity: object.status,
-        reason: `${object.name}: ${object.reason}`,
-        entity: `${section}/${object.name}`,
-      })),
-  );
+  if (!isTenant.value && !problems.value.some(({ kind }) => kind === "sync")) return [];
+  return outOfSync.value.map((one) => ({
+    ...one,
+    severity: one.status,
+    reason: `${one.name}: ${one.reason}`,
+  }));
 }
 
 /** Return one item for each kind of warning. */

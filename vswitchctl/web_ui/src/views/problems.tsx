@@ -5,7 +5,7 @@ import { Card, ObjectLink, Remedy, SimilarWarnings, SourceLink, StateBadge } fro
 import { count } from "../format";
 import type { ObjectHealth } from "../objects/health";
 import { objectOf } from "../objects/nodes";
-import type { HealthCheck } from "../state/health";
+import { faults, type HealthCheck } from "../state/health";
 import { objectHref, type ObjectRef } from "../state/router";
 
 const MAX_INITIAL_ITEMS = 8;
@@ -13,30 +13,7 @@ const MAX_INITIAL_ITEMS = 8;
 /** For these results of a verification, the second text is a remark instead of a remedy. */
 const NO_PROBLEMS = ["holds", "assumed"];
 
-const CHECK_TITLES: Record<HealthCheck["kind"], string> = {
-  host: "Hosts",
-  switch: "Open vSwitch",
-  libvirt: "libvirt",
-  uplink: "Uplinks",
-  bond: "Bonds",
-  vlan: "VLANs",
-  tunnel: "Tunnels",
-  link: "Links",
-  gateway: "Gateways",
-  "next-hop": "Next hops",
-  exit: "Exits",
-  nat: "NAT pools",
-  dhcp: "DHCP services",
-  "address-range": "Address ranges",
-  "vm-interface": "VM interfaces",
-  "vm-name": "VM names",
-  mirror: "Mirrors",
-  "forward-target": "Forward targets",
-};
-
-export function checkTitle(kind: string): string {
-  return CHECK_TITLES[kind as HealthCheck["kind"]] ?? kind;
-}
+export const checkTitle = (kind: string) => faults.value.titles[kind] ?? kind;
 
 export interface ProblemItem {
   severity: string;

@@ -4,7 +4,7 @@ import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column } from "../components";
 import { byName } from "../format";
 import { AddButton, buttonColumn, EntryButtons } from "../forms";
-import { healthOfEntity } from "../objects/health";
+import { healthOf } from "../objects/health";
 import { idOf, interfaceLabel, ratesOfInterfaces } from "../objects/nodes";
 import { interfaces, natRules, routers, routes } from "../state/inventory";
 import {
@@ -36,7 +36,7 @@ function describeActiveHosts(router: Schemas["RouterView"]): string {
 
 const ROUTER_COLUMNS: Column<Schemas["RouterView"]>[] = [
   nameColumn("router"),
-  stateColumn("Health", (router) => healthOfEntity(router).state),
+  stateColumn("Health", (router) => healthOf(router).state),
   tenantColumn,
   linkColumn("Networks", "network", (router) => router.networks, 2.5),
   linkColumn("Outside", "network", (router) => router.outside),
@@ -58,15 +58,22 @@ function NatButtons(row: Schemas["NatView"]) {
 }
 
 function AddNatButtons({ topology, router }: { topology?: string; router?: string }) {
+  const resultView = router ? undefined : "#routers/nat";
   return (
     <>
       <AddButton
         noun="port forward"
         class={router ? "" : "primary"}
         topology={topology}
+        resultView={resultView}
         form={(forms) => forms.addForward(router)}
       />
-      <AddButton noun="floating IP" topology={topology} form={(forms) => forms.addFloatingIp(router)} />
+      <AddButton
+        noun="floating IP"
+        topology={topology}
+        resultView={resultView}
+        form={(forms) => forms.addFloatingIp(router)}
+      />
     </>
   );
 }
@@ -171,7 +178,7 @@ export const RouterDetail = detailView(
         kind="router"
         object={router}
         actions={router.outside && <AddNatButtons topology={topology} router={router.name} />}
-        health={healthOfEntity(router)}
+        health={healthOf(router)}
         facts={[
           ["Networks", objectLinks("network", topology, router.networks)],
           ["Gateways", router.gateways.join(", ")],

@@ -16,24 +16,10 @@ type Row = Schemas["AclRuleView"] & { isLast?: boolean };
 const aclKey = (row: Row) => `${row.topology}/${row.acl}`;
 const rowKey = (row: Row) => `${aclKey(row)}/${row.number || row.direction}`;
 
-/** The rules of each ACL in their order, with the counters of all hosts added up. */
+/** The rules of each ACL in their order. The daemon adds up the counters of all hosts. */
 export const rulesByAcl = computed(() => {
-  if (!aclRules.data.value) return undefined;
-  const rules = [...Map.groupBy(aclRules.data.value, rowKey).values()].map((copies) =>
-    copies
-      .sort((a, b) => (b.generation ?? 0) - (a.generation ?? 0))
-      .reduce((sum, rule) => ({
-        ...sum,
-        packets: sum.packets + rule.packets,
-        bytes: sum.bytes + rule.bytes,
-        default_deny_packets: sum.default_deny_packets + rule.default_deny_packets,
-        default_deny_bytes: sum.default_deny_bytes + rule.default_deny_bytes,
-      })),
-  );
-  return Map.groupBy(
-    rules.sort((a, b) => a.number - b.number),
-    aclKey,
-  );
+  const rules = aclRules.data.value?.toSorted((a, b) => a.number - b.number);
+  return rules && Map.groupBy(rules, aclKey);
 });
 
 /** Return the rules of some ACLs that are checked one after another, followed by their default denies. */

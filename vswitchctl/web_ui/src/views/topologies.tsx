@@ -3,7 +3,7 @@
 import { VerifyButton } from "../actions/verify";
 import type { Schemas } from "../api/client";
 import { objectLinks, type Column } from "../components";
-import { healthOfNodes } from "../objects/health";
+import { healthOf } from "../objects/health";
 import { isEndpoint, nodes, ratesOf } from "../objects/nodes";
 import { networks, tenants, topologies } from "../state/inventory";
 import { descriptionColumn, nameColumn, syncColumn } from "./columns";
@@ -34,7 +34,7 @@ export const TopologyDetail = detailView(
     return (
       <Detail
         kind="topology"
-        health={healthOfNodes(nodes.value.filter(isInside))}
+        health={healthOf({ topology: object.name })}
         object={object}
         actions={<VerifyButton topology={object.name} />}
         facts={[
@@ -59,7 +59,7 @@ export const TenantDetail = detailView(
     return (
       <Detail
         kind="tenant"
-        health={healthOfNodes(endpoints)}
+        health={healthOf({ topology: object.topology, entity: `tenants/${object.name}` })}
         object={object}
         rates={ratesOf(endpoints)}
         actions={<VerifyButton topology={object.topology} />}

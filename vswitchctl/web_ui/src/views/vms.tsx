@@ -3,7 +3,7 @@
 import type { Schemas } from "../api/client";
 import { ObjectLink, Table, type Column } from "../components";
 import { count, formatTime } from "../format";
-import { idOf, isEndpoint, nodes, unmanagedDomains } from "../objects/nodes";
+import { idOf, isEndpoint, nodes, objectOf, unmanagedDomains } from "../objects/nodes";
 import { interfaces, migrations, vms } from "../state/inventory";
 import { linkColumn, stateColumn } from "./columns";
 import { TabbedView } from "./frames";
@@ -12,7 +12,7 @@ import { ENDPOINT_COLUMNS, INTERFACE_COLUMNS } from "./node_tables";
 
 export const MIGRATION_COLUMNS: Column<Schemas["MigrationView"]>[] = [
   { title: "Started", value: (row) => row.began, render: (row) => formatTime(row.began), width: 1.8 },
-  { title: "VM", value: (row) => row.domain },
+  { title: "VM", value: (row) => objectOf(row)?.name },
   linkColumn("From", "host", (row) => row.from_host, 0.8),
   linkColumn("To", "host", (row) => row.to_host, 0.8),
   stateColumn("Outcome", (row) => row.outcome),

@@ -1,0 +1,69 @@
+"""Each live row of a forwarded connection leads to the path that its packets took."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, expect
+
+from tests.support.browser import rows, show
+from tests.support.daemon.stack import Stack
+from tests.support.daemon.web_ui import page_of
+from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.both_datapaths
+
+SITE = """\
+name: shop
+networks:
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+routers:
+  edge:
+    networks: [web]
+    through_host: true
+    forwards: [{port: 8080, to: "web1:80"}, {port: 2222, to: "web1:22"}]
+nodes:
+  br0: {kind: bridge}
+  web1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: 10.1.0.11/24, acls: web}}}
+acls:
+  web:
+    - {direction: in, action: allow, protocol: tcp, ports: 80}
+    - {direction: in, action: deny, protocol: tcp, ports: 22, from: 198.51.100.80/32}
+"""
+
+
+@pytest.fixture
+def shop(stack: Stack, tmp_path: Path) -> Iterator[Stack]:
+    (tmp_path / "shop.yaml").write_text(SITE)
+    with provider():
+        stack.apply(tmp_path / "shop.yaml")
+        with serving("web1"):
+            yield stack
+        stack.cli("destroy", "shop", "--yes")
+
+
+def test_the_rows_of_a_forward_lead_to_their_paths_and_outlive_the_visit(
+    shop: Stack, browser: Browser
+) -> None:
+    with page_of(browser, shop) as page:
+        show(page, "traffic")
+        verdicts = {"translated": "reaches web1", "allowed": "reaches web1", "blocked": "acl web rule 2"}
+        listed = {
+            verdict: rows(page, "Traffic").filter(has=page.get_by_text(verdict, exact=True))
+            for verdict in verdicts
+        }
+
+        def are_listed() -> bool:
+            assert ask(PROVIDER, HOST4, 8080, source=FAR4) == f"web1 saw {FAR4}"
+            assert not ask(PROVIDER, HOST4, 2222, source=FAR4, seconds=1)
+            return all(row.count() for row in listed.values())
+
+        until(are_listed, "the web UI lists both connections")
+        page.route("**/api/v1/traffic", lambda route: route.fulfill(json=[]))
+        for verdict, sentence in verdicts.items():
+            listed[verdict].first.locator("td").first.click()
+            expect(page.locator(".verdict")).to_contain_text(sentence)
+            page.go_back()

@@ -1,0 +1,52 @@
+"""A draft outlives a reload and a token, and only its author can read it."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import Page, expect
+
+from tests.support.browser import open_page
+from tests.support.browser_editor import button, editor
+from tests.support.waiting import until
+from vswitchctl.model.views.tokens import NewToken, Role
+
+pytestmark = pytest.mark.full  # These tests need Chromium.
+
+NOTE = "# Ask about ticket 4711"
+
+
+def read_storage(page: Page) -> str:
+    return page.evaluate("JSON.stringify([localStorage, sessionStorage])")
+
+
+def test_a_draft_returns_only_to_its_author_and_ends_with_a_logout(browser, api) -> None:
+    def create(name: str) -> str:
+        return api.tokens.create(NewToken(name=name, role=Role.OPERATOR)).secret
+
+    def replace_token(name: str) -> None:
+        (token,) = api.tokens.tokens()
+        api.tokens.revoke(token.id)
+        page.get_by_label("Token").fill(create(name))
+        page.get_by_label("Token").press("Enter")
+        expect(page.get_by_title(f"token {name}")).to_be_visible()
+        expect(editor(page)).to_contain_text("three-hosts")
+
+    link = f"{api.url}/ui/#edit/three-hosts"
+    with open_page(browser, link, create("first"), ["status of 401", "net::ERR_.*/api/"]) as page:
+        editor(page).press("Control+Home")
+        page.keyboard.insert_text(f"{NOTE}\n")
+        until(lambda: "vswitchctl.draft" in read_storage(page), "the draft is stored")
+        assert "4711" not in read_storage(page)
+        page.reload()
+        expect(editor(page)).to_contain_text(NOTE)
+        replace_token("first")
+        expect(editor(page)).to_contain_text(NOTE)
+        replace_token("second")
+        expect(editor(page)).not_to_contain_text(NOTE)
+        replace_token("first")
+        expect(editor(page)).to_contain_text(NOTE)
+
+        page.once("dialog", lambda question: question.accept())
+        with page.expect_event("load"):
+            button(page, "Log out").click()
+        assert "vswitchctl.draft" not in read_storage(page)
