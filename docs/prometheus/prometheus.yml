@@ -2,6 +2,7 @@
 # Relative paths start at the directory of this file.
 rule_files:
   - vswitchctl.rules.yml
+  - vswitchctl.usage.yml
 
 scrape_configs:
   # The alert VswitchctlHostUnreachable selects this job by its name.

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from functools import cache
 
 from openflow_apps.lan.link_local import STANDBY_SENDERS
-from openflow_apps.qos import packet_in_shares, storm_control
+from openflow_apps.qos import outside_counts, packet_in_shares, storm_control
 from openflow_apps.switching.learning import NEIGHBOUR_MESSAGES
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.meter import Meter, meter_id
+from vswitchctl.model.meter import PACKETS_TO, RATE_TO, Meter, meter_id
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import Limit, PortLimits, Switch, SwitchPort
+from vswitchctl.model.switch import Inside, Limit, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
-from vswitchctl.pipeline.actions import Action, set_field, set_queue
+from vswitchctl.pipeline.actions import Action, resubmit, set_field, set_queue
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
@@ -29,17 +29,21 @@ from vswitchctl.pipeline.fields import (
     ARP_REQUEST,
     ARP_SHA,
     ARP_SPA,
+    ETH_DST,
     ETH_SRC,
     ETH_TYPE,
     ETH_TYPE_ARP,
     ETH_TYPE_IPV4,
     ETH_TYPE_IPV6,
+    GROUP_BIT,
     IN_PORT,
     IP_DSCP,
 )
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import (
     NEXT,
+    OUTSIDE_FROM,
+    OUTSIDE_TO,
     PUNT,
     QOS_FROM,
     QOS_FROM_PACKETS,
@@ -63,38 +67,42 @@ LIMITED = 100
 DEFAULT = 0
 
 
-# The indexes (slots) of a port's meters for outbound bits and packets, and for inbound bits and packets.
+# The indexes (slots) of a port's meters for outbound bits and packets. The inbound ones follow.
 # Do not change the indexes, because they are part of the OpenFlow meter IDs. Storm control uses 4 and above.
 RATE_FROM = 0
 PACKETS_FROM = 1
-RATE_TO = 2
-PACKETS_TO = 3
 
 
-_FROM_DEFAULT = Template(QOS_FROM, DEFAULT, {}, goto=NEXT)
-_TO_DEFAULT = Template(QOS_TO, DEFAULT, {}, goto=NEXT)
+_UNICAST: Match = {ETH_DST: (0, GROUP_BIT)}
+"""Only these frames are looked up in outside_to, because a flood has few lookups to spare."""
+
 # Drop the sender's own copy of a flooded frame before it counts against the inbound rate limit.
 _DROP_FLOOD_TO_SENDER = Template(QOS_TO, FLOOD_TO_SENDER, {IN_PORT: Var("port"), OUT_PORT: Var("port")})
 
 
 @cache
-def _limit_template(table: Table, goto: Table, metered: bool, queued: bool = False) -> Template:
+def _limit_template(
+    table: Table, goto: Table, metered: bool, queued: bool = False, counted: bool = False
+) -> Template:
     """Return the flow template that applies a switch port's rate limit and queue, if it has them."""
     port_field = IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT
     match: Match = {port_field: Var("port")}
     meter = Var("meter") if metered else None
-    return Template(table, LIMITED, match, _queue_actions(queued), goto, meter=meter)
+    if counted and table is QOS_TO:
+        return Template(table, LIMITED + 1, {**match, **_UNICAST}, [resubmit(OUTSIDE_TO)], goto, meter=meter)
+    return Template(table, LIMITED, match, _outbound_actions(queued, counted), goto, meter=meter)
 
 
 @cache
-def _dscp_template(ethertype: int, goto: Table, metered: bool, queued: bool) -> Template:
+def _dscp_template(ethertype: int, goto: Table, metered: bool, queued: bool, counted: bool) -> Template:
     match: Match = {IN_PORT: Var("port"), ETH_TYPE: ethertype}
-    actions = [set_field(IP_DSCP, Var("dscp")), *_queue_actions(queued)]
+    actions = [set_field(IP_DSCP, Var("dscp")), *_outbound_actions(queued, counted)]
     return Template(QOS_FROM, MARKED, match, actions, goto, meter=Var("meter") if metered else None)
 
 
-def _queue_actions(queued: bool) -> list[Action]:
-    return [set_queue(Var("queue"))] if queued else []
+def _outbound_actions(queued: bool, counted: bool) -> list[Action]:
+    actions = [set_queue(Var("queue"))] if queued else []
+    return [*actions, resubmit(OUTSIDE_FROM)] if counted else actions
 
 
 @function_cache(maxsize=16384)
@@ -119,7 +127,8 @@ def _rate_meters(limits: PortLimits) -> Iterator[Meter]:
 class _PortFlowBuilder:
     """Builds the QoS flows of one port."""
 
-    def __init__(self, port: SwitchPort, limits: PortLimits) -> None:
+    def __init__(self, port: SwitchPort, limits: PortLimits, counted: bool) -> None:
+        self._counted = counted
         self._port = port.ofport
         self._limits = limits
         holder = limits.nic or limits
@@ -144,11 +153,11 @@ class _PortFlowBuilder:
         queue = {"queue": limits.queue} if queued else {}
         if metered or queued or limits.limits_groups:
             yield self._build_flow(
-                _limit_template(QOS_FROM, next_table, metered, queued), first_slot, **queue
+                _limit_template(QOS_FROM, next_table, metered, queued, self._counted), first_slot, **queue
             )
         if limits.dscp is not None:
             for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6):
-                template = _dscp_template(ethertype, next_table, metered, queued)
+                template = _dscp_template(ethertype, next_table, metered, queued, self._counted)
                 yield self._build_flow(template, first_slot, dscp=limits.dscp, **queue)
         if second_slot is not None:
             yield self._build_flow(_limit_template(QOS_FROM_PACKETS, after_limits, metered=True), second_slot)
@@ -160,7 +169,8 @@ class _PortFlowBuilder:
         if first_slot is not None:
             yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
             next_table = NEXT if second_slot is None else QOS_TO_PACKETS
-            yield self._build_flow(_limit_template(QOS_TO, next_table, metered=True), first_slot)
+            for counted in {False, self._counted}:
+                yield self._build_flow(_limit_template(QOS_TO, next_table, True, counted=counted), first_slot)
         if second_slot is not None:
             yield self._build_flow(_limit_template(QOS_TO_PACKETS, NEXT, metered=True), second_slot)
 
@@ -191,15 +201,26 @@ class Qos(BuiltFromParts):
         QOS_TO,
         QOS_TO_PACKETS,
         PUNT,
+        OUTSIDE_FROM,
+        OUTSIDE_TO,
     )
-    reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats")
+    reads: tuple[str, ...] = ("owner", "networks", "ports", "routers", "next_hops", "nats", "features")
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Split the QoS flows into separately cached sets, so that unchanged ports are not recompiled."""
-        limited = [port for port in switch.ports if port.limits is not None]
-        limits = [port.limits for port in limited]
-        yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits), _default_flows)
-        yield Parts(limited, _port_part)
+        limits = [port.limits for port in switch.ports if port.limits is not None]
+        inside: Inside | None = switch.features.get("inside")
+        counted = False
+        for port in switch.ports:
+            versions = inside.versions.get(port.interface.network, ()) if inside and port.interface else ()
+            if versions:
+                counted = True
+                yield Part(("outside", port.ofport), (port, versions), outside_counts.counting_flows)
+            if port.limits is not None:
+                yield Part(port.ofport, (port, port.limits, bool(versions)), _port_flows)
+        if inside and counted:
+            yield Part("inside", (switch.owner, inside.subnets), outside_counts.inside_flows)
+        yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits, counted), _default_flows)
         if any(limit is not None and limit.limits_to for limit in limits):
             for network in switch.networks:
                 if network.gateway is not None:
@@ -215,10 +236,14 @@ class Qos(BuiltFromParts):
         yield from packet_in_shares.share_meters(switch)
 
 
-def _default_flows(flow_cookie: int, has_networks: bool, limits: list[PortLimits]) -> Iterator[Flow]:
+def _default_flows(
+    flow_cookie: int, has_networks: bool, limits: list[PortLimits], counted: bool
+) -> Iterator[Flow]:
     if has_networks:
-        yield _FROM_DEFAULT(flow_cookie)
-        yield _TO_DEFAULT(flow_cookie)
+        yield flow(QOS_FROM, DEFAULT, {}, _outbound_actions(False, counted), NEXT, cookie=flow_cookie)
+        yield flow(QOS_TO, DEFAULT, {}, goto=NEXT, cookie=flow_cookie)
+    if counted:
+        yield flow(QOS_TO, DEFAULT + 1, _UNICAST, [resubmit(OUTSIDE_TO)], NEXT, cookie=flow_cookie)
     yield from storm_control.default_flows(flow_cookie, limits)
 
 
@@ -237,12 +262,8 @@ def _gateway_flows(owner: Owner, tag: int, gateway: int) -> Iterator[Flow]:
         yield flow(QOS_TO, FROM_GATEWAY, {**request, **sender}, goto=NEXT, cookie=cookie(owner))
 
 
-def _port_part(port: SwitchPort) -> Part:
-    return Part(port.ofport, (port, port.limits), _port_flows)
-
-
-def _port_flows(port: SwitchPort, limits: PortLimits) -> Iterator[Flow]:
-    builder = _PortFlowBuilder(port, limits)
+def _port_flows(port: SwitchPort, limits: PortLimits, counted: bool) -> Iterator[Flow]:
+    builder = _PortFlowBuilder(port, limits, counted)
     yield from builder.outbound_flows()
     yield from storm_control.port_flows(port.ofport, limits)
     yield from builder.inbound_flows()

@@ -19,6 +19,7 @@ from vswitchctl.changes.rollback_deadlines import RollbackDeadlines
 from vswitchctl.cluster.backups import record as backups
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.daemon.host_name import NameKeeper
+from vswitchctl.diagnostics.telemetry.sums import Ledger, Sums, Total
 from vswitchctl.drivers.netlink import link_state
 from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
 from vswitchctl.drivers.processes import program_files, restart_log
@@ -31,6 +32,7 @@ from vswitchctl.features.routing import moved_addresses
 from vswitchctl.features.routing.saved_holders import SavedHolders
 from vswitchctl.features.tunnels.encryption.keys import KeyFiles
 from vswitchctl.model.document.placement import RemoteSwitch
+from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.state.owner import Owner
@@ -57,6 +59,11 @@ FINDINGS = {"shop": {"up1": UplinkFinding(frozenset({"web"}), frozenset({MissedU
 FLOW = SimpleNamespace(value=b"\xff" * 32, packets=3, octets=2**40)
 VM_ADDRESS = moved_addresses.Address("web", 6, int(ip_address("fd00:1::21")))
 VM = moved_addresses.Holder(0x525400AA0001, "br", "db:eth0", router=False, is_vm=True)
+LEDGER = Ledger(
+    {"bytes": {"shop red": Total(("shop", "red"), "id", "100", 7.0)}},
+    {"vnet0": (1, 2)},
+    {"br": BridgeCounts(rules={2**63: (3, 2**40)})},
+)
 PASS = SimpleNamespace(stale=False, outcomes={"shop": None})
 
 
@@ -107,6 +114,11 @@ SAMPLES = {
         lambda path: DeletedFlowCounts(path / "former-counts.json").add("br", [FLOW]),
         lambda path: DeletedFlowCounts(path / "former-counts.json").of("br"),
         {2**64 - 1: (3, 2**40)},
+    ),
+    "usage": Sample(
+        lambda path: Sums(Mock(), Mock(), path)._file.save(LEDGER),
+        lambda path: Sums(Mock(), Mock(), path)._ledger.totals,
+        LEDGER.totals,
     ),
     "program": Sample(
         lambda path: program_files.ProgramRecord(path / "intent.pid").write("server"),

@@ -28,18 +28,25 @@ from tests.support.waiting import until
 from vswitchctl.diagnostics.telemetry.metric_families import (
     DHCP_UP,
     FAMILIES,
+    LIMIT_BYTES,
+    LIMIT_PACKETS,
     MAINTENANCE,
     NAT_BYTES,
     NAT_DROPS,
     NAT_PACKETS,
+    OUTSIDE_BYTES,
     PROBLEM,
     UPLINK_LOOPS,
 )
 
 stack = fresh_stack
 
-ELSEWHERE = frozenset({PROBLEM, MAINTENANCE, UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS})
-"""This topology does not produce these metrics. The tests of faults, loops, DHCP and NAT check them."""
+ELSEWHERE = frozenset({PROBLEM, MAINTENANCE, UPLINK_LOOPS, DHCP_UP, NAT_PACKETS, NAT_BYTES, NAT_DROPS}) | {
+    LIMIT_BYTES,
+    LIMIT_PACKETS,
+    OUTSIDE_BYTES,
+}
+"""This topology does not produce these metrics. The tests of their subjects check them."""
 
 __all__ = ["told"]
 """A fixture: the documents' policy that rejects, applied."""

@@ -31,6 +31,7 @@ from vswitchctl.diagnostics.inventory.protections import ProtectionService
 from vswitchctl.diagnostics.telemetry.collector import Collector
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.rates import CounterService
+from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.diagnostics.tracing.dns_names import look_up_here
 from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
@@ -181,6 +182,7 @@ class Host:
             instruments,
             self.health.views,
             problem_monitor,
+            Sums(self.counters, loop, settings().run_dir),
         )
         self.protections = ProtectionService(local_store.read, loop)
         self._doctor = Doctor(sources, self.health, self.protections.views)

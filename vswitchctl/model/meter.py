@@ -10,20 +10,6 @@ from typing import NamedTuple
 
 from vswitchctl.model.state.resources import Owner
 
-__all__ = [
-    "NUMBERS",
-    "OURS",
-    "PACKET_IN_SLOT",
-    "SLOTS",
-    "Meter",
-    "MeterTable",
-    "MeterValue",
-    "is_ours",
-    "limits_packet_ins",
-    "meter_id",
-    "supported_meters",
-]
-
 MeterValue = bytes
 MeterTable = Mapping[int, MeterValue]
 """A mapping from each meter ID to the encoded configuration of the meter."""
@@ -37,6 +23,9 @@ meters (DP_METER_NUM_MAX).
 
 SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
+
+INBOUND_SLOTS = RATE_TO, PACKETS_TO = 2, 3
+"""The offsets of the meters for the bits and the packets that a port receives."""
 
 PACKET_IN_SLOT = 7
 """Meter IDs are allocated in blocks of eight. This offset is reserved for packet-in meters.

@@ -34,11 +34,12 @@ from vswitchctl.pipeline.tables import (
     AUDIT_RECORD,
     BOND,
     MIRROR_TABLES,
+    OUTSIDE_TABLES,
     PUNT,
     UNDERLAY,
 )
 
-_SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id})
+_SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id, *OUTSIDE_TABLES})
 """These tables only report or record a packet, so they are not part of the packet's path."""
 
 _MATCHED_FLOW = r"(?:(?P<match>.*), )?priority (?P<priority>\d+)(?:, cookie (?P<cookie>0x[0-9a-f]+))?"

@@ -9,9 +9,11 @@ and "held" while its topology fails to compile.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from itertools import chain
 from threading import Lock
 
@@ -21,11 +23,12 @@ from vswitchctl.errors import ApplyError, RetryableError, Unreachable
 from vswitchctl.model.flow import FlowKey, FlowTable, PartedTable, cookie, table_id
 from vswitchctl.model.group import GroupTable
 from vswitchctl.model.meter import MeterTable, limits_packet_ins, supported_meters
+from vswitchctl.model.state.counters import FinalCount
 from vswitchctl.model.state.holders import BridgeHolders
-from vswitchctl.model.state.resources import DesiredState, Owner
+from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
 from vswitchctl.pipeline.cookies import rule_number, without_rule
 from vswitchctl.pipeline.groups import uses_group
-from vswitchctl.pipeline.tables import PUNT, RULE_TABLES
+from vswitchctl.pipeline.tables import OUTSIDE_TABLES, PUNT, RULE_TABLES
 from vswitchctl.pipeline.zones import ZoneUse, zone_uses
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.flow_replica import FlowReplica
@@ -47,10 +50,12 @@ and waits longer.
 MAX_PARALLEL_BRIDGES = 8
 """A reconcile pass updates the flows of at most this many bridges in parallel."""
 
+_COUNTED_TABLES = RULE_TABLES | OUTSIDE_TABLES
+
 
 def _deleted_rule_cookies(removed: FlowTable, added: FlowTable) -> set[int]:
-    """Return the cookies of the ACL rules whose flows are being deleted, to save their hit counts."""
-    cookies = {cookie(value) for key, value in removed.items() if table_id(key) in RULE_TABLES}
+    """Return the cookies of the ACL rules and outside counters whose flows are being deleted."""
+    cookies = {cookie(value) for key, value in removed.items() if table_id(key) in _COUNTED_TABLES}
     rule_cookies = {flow_cookie for flow_cookie in cookies if rule_number(flow_cookie)}
     if rule_cookies:
         rule_cookies -= {cookie(value) for value in added.values()}
@@ -510,6 +515,18 @@ class FlowPass:
                     self._openflow.flush_connections(bridge, outdated)
             self._openflow.flush_zones(bridge, whole_zones)
         self._zones.flushed(uses)
+
+    def read_final_counts(self, ports: Mapping[PortKey, int]) -> None:
+        """Read the counters of ports before they are removed. A bridge that does not reply loses them."""
+        queue = self._openflow.final_counts
+        read = cache(self._openflow.counters)
+        with suppress(RetryableError):
+            for port, number in ports.items():
+                if queue.is_wanted and self._openflow.connected(port.bridge):
+                    counts = read(port.bridge, ())
+                    queue.append(
+                        FinalCount(port.name, counts.ports.get(number, ()), counts.moment, ends=False)
+                    )
 
     def updated_bridges(self) -> set[str]:
         """Return the bridges on which this pass has installed the flows of the current topologies."""

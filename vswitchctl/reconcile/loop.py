@@ -406,6 +406,9 @@ class Loop:
             raise
         intent = topologies_on(self.host, full_intent)
         edited = self._edited_topologies(intent)
+        if edited:
+            for watcher in self._watchers:
+                watcher.before_edit()
         for name in edited:
             self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
         if self.remote is not None:

@@ -169,6 +169,9 @@ class Watcher:
     def begins(self) -> None:
         """Handle the start of a reconcile pass. The pass sees the facts that this callback submits."""
 
+    def before_edit(self) -> None:
+        """Handle an edit of the topologies, before the pass changes anything."""
+
     def step(self, step: PassStep) -> None:
         """Handle the start of a new step in the running reconcile pass."""
 

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from vswitchctl.model.state.changes import Change, Failure
 from vswitchctl.model.state.conntrack import TimeoutResult
+from vswitchctl.model.state.counters import FinalCounts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.intent import Intent
@@ -24,6 +25,8 @@ class Netlink(Protocol):
 
     The result of `read` is cached until a kernel event invalidates it.
     """
+
+    final_counts: FinalCounts
 
     def read(self) -> ObservedNetlink: ...
 

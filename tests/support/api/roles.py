@@ -170,7 +170,7 @@ TABLE = {
     "GET /top": Ask("/top", V),
     "GET /traffic": Ask("/traffic", V),
     "GET /topologies/{name}:reachability": Ask("/topologies/none:reachability", V, 404),
-    "GET /metrics": Ask("/metrics", V),
+    "GET /metrics": Ask("/metrics", V, tenant=200),
     "GET /caller": Ask("/caller", V, tenant=200),
     "GET /tokens": Ask("/tokens", A),
     "POST /tokens": Ask("/tokens", A, 201, body={"role": "viewer"}),

@@ -111,7 +111,8 @@ def test_each_caller_hears_what_the_table_says(callers: Callers, call: str) -> N
 def test_a_tenant_never_hears_of_another(callers: Callers, call: str) -> None:
     ask = TABLE[call]
     with callers.api.client(callers.secrets["tenant"]) as http:
-        text = http.request(call.split(maxsplit=1)[0], ask.path, json=ask.body).text
+        url = http.base_url.copy_with(path=ask.path) if ask.path.startswith(ROOT) else ask.path
+        text = http.request(call.split(maxsplit=1)[0], url, json=ask.body).text
     assert "red" in text
     assert "blue" not in text
 

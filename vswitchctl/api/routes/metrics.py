@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated
 
 from fastapi import Header, Query, Request, Response
-from prometheus_client import CollectorRegistry, Counter, Metric
-from prometheus_client.exposition import choose_encoder
+from prometheus_client import Counter, Metric
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
+from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.roles import access
+from vswitchctl.diagnostics.telemetry.exposition import encode
 from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS
+from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.top import TopBy, TopView
 
 MAX_TOP_WINDOW = 60.0
@@ -26,32 +29,16 @@ scrape = noun_router("metrics", below="")
 
 
 class ApiMetrics:
-    """A dedicated Prometheus registry with the metrics of the daemon and of the API."""
+    """The metrics of the daemon and of the API."""
 
     def __init__(self, host: Host) -> None:
-        self.registry = CollectorRegistry()
-        self.requests = Counter(REQUESTS.base, REQUESTS.help, REQUESTS.labels, registry=self.registry)
-        self.registry.register(_HostCollector(host))
-
-    def encoded(self, accept: str) -> tuple[bytes, str]:
-        """Return the metrics in the format that the Accept header requests, and their media type."""
-        encoder, media_type = choose_encoder(accept)
-        return encoder(self.registry), media_type
-
-
-class _HostCollector:
-    def __init__(self, host: Host) -> None:
+        self.requests = Counter(REQUESTS.base, REQUESTS.help, REQUESTS.labels, registry=None)
         self._host = host
 
-    def describe(self) -> list[Metric]:
-        """Return an empty list, to avoid querying the switch when this collector is registered.
-
-        The Prometheus client library calls this method during registration.
-        """
-        return []
-
-    def collect(self) -> list[Metric]:
-        return list(self._host.collector.collect())
+    def collect(self, tenant: TenantName | None) -> Iterable[Metric]:
+        if tenant is not None:
+            return self._host.collector.collect_for(tenant)
+        return [*self.requests.collect(), *self._host.collector.collect()]
 
 
 class CountRequests:
@@ -92,14 +79,16 @@ _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"
     response_class=Response,
     responses={200: {"content": {"text/plain": {"schema": {"type": "string"}}}}},
 )
+@access(tenants=True)
 async def metrics(request: Request, waiting: WaitingDep, accept: Annotated[str, Header()] = "") -> Response:
-    """Return all metrics in the Prometheus format.
+    """Return the metrics in the Prometheus format. A tenant's token gets only the tenant's traffic.
 
     The daemon reads the counters of each bridge once per request, and reuses counters that are less than one
     second old.
     """
     api_metrics: ApiMetrics = request.app.state.metrics
-    text, media_type = await in_thread(waiting, lambda: api_metrics.encoded(accept))
+    tenant = caller_of(request).tenant
+    text, media_type = await in_thread(waiting, lambda: encode(api_metrics.collect(tenant), accept))
     return Response(text, media_type=media_type)
 
 

@@ -37,6 +37,7 @@ from vswitchctl.pipeline.fields import IN_PORT
 from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words
 from vswitchctl.pipeline.foreign_descriptions import foreign_action_words, foreign_match_words
 from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, Bits
+from vswitchctl.pipeline.tables import OUTSIDE_FROM, OUTSIDE_TO
 from vswitchctl.topology.similar_names import suggest_name
 
 Drift = Literal["", "missing", "differs", "stale"]
@@ -443,6 +444,8 @@ class FlowViewer:
             describe_match = foreign_match_words
             owner = None
         action_description = self._describe_actions(found.bridge, decoded.actions_text)
+        if table in (OUTSIDE_FROM.name, OUTSIDE_TO.name) and action_description == "drop":
+            action_description = "only count"
         words = f"{describe_match(decoded.match_text, names)} → {action_description}"
         return FlowView(
             host=self.names.host,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, NamedTuple
 
-from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants
+from vswitchctl.diagnostics.telemetry.counts import Counts
 from vswitchctl.diagnostics.telemetry.metric_families import Family
 from vswitchctl.feature import Hooks
 from vswitchctl.model.state.intent import Intent
@@ -39,12 +39,11 @@ class MetricsHooks(Hooks):
     module: ClassVar[str] = "metrics"
 
     gauges: tuple[FeatureGauge, ...] = ()
-    counters: tuple[Family, ...] = ()
     counted_tables: frozenset[int] = frozenset()
     """The OpenFlow tables whose flow counters are read to compute the metrics."""
-    count: Callable[[Intent, Tenants, Counts], Iterable[Increment]] = lambda *_: ()
-    """Return how much each Prometheus counter has increased since the last scrape.
+    count: Callable[[Intent, Counts], Iterable[Increment]] = lambda *_: ()
+    """Return how much each of the feature's counters in `SUMS` has increased since the last scrape.
 
-    The result must include unchanged counters with a value of zero. The caller deletes any counter that is
-    missing from the result.
+    The result must include unchanged counters with a value of zero. A counter that is missing from
+    the result expires.
     """

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric, disable_created_metrics
 
-from vswitchctl.diagnostics.telemetry import metric_families
+from vswitchctl.diagnostics.telemetry import metric_families as families
 from vswitchctl.diagnostics.telemetry.metric_families import Family
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Phase
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
@@ -25,39 +25,23 @@ seconds.
 disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
-def _create_counter(family: Family, registry: CollectorRegistry) -> Counter:
-    return Counter(family.base, family.help, family.labels, registry=registry)
-
-
 class Instruments(Watcher):
     """Records metrics about reconcile passes, database transactions, migrations and faults."""
 
     def __init__(self) -> None:
-        registry = CollectorRegistry()
-        self._registry = registry
-        self._seconds = Histogram(
-            metric_families.PASS_SECONDS.name,
-            metric_families.PASS_SECONDS.help,
-            buckets=PASS_BUCKETS,
-            registry=registry,
-        )
-        self._passes = _create_counter(metric_families.PASSES, registry)
-        self._flow_mods = _create_counter(metric_families.FLOW_MODS, registry)
+        self._registry = CollectorRegistry()
+        self._seconds = self._add_histogram(families.PASS_SECONDS)
+        self._passes = self._add_counter(families.PASSES)
+        self._flow_mods = self._add_counter(families.FLOW_MODS)
         self._fault_gauges = {
-            gauge.name: Gauge(gauge.name, gauge.help, gauge.labels, registry=registry)
-            for gauge in metric_families.FAULT_GAUGES
+            gauge.name: Gauge(gauge.name, gauge.help, gauge.labels, registry=self._registry)
+            for gauge in families.FAULT_GAUGES
         }
-        self._transactions = _create_counter(metric_families.TRANSACTIONS, registry)
-        family = metric_families.TRANSACTION_SECONDS
-        self._transaction_seconds = Histogram(
-            family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
-        )
-        self._migrations = _create_counter(metric_families.MIGRATIONS, registry)
-        self._migrated = _create_counter(metric_families.MIGRATED_CONNECTIONS, registry)
-        family = metric_families.MIGRATION_SECONDS
-        self._phases = Histogram(
-            family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=registry
-        )
+        self._transactions = self._add_counter(families.TRANSACTIONS)
+        self._transaction_seconds = self._add_histogram(families.TRANSACTION_SECONDS)
+        self._migrations = self._add_counter(families.MIGRATIONS)
+        self._migrated = self._add_counter(families.MIGRATED_CONNECTIONS)
+        self._phases = self._add_histogram(families.MIGRATION_SECONDS)
         for phase in (Phase.PREPARE, Phase.SWITCH, Phase.ACTIVATE):
             self._phases.labels(phase)
         for outcome in Outcome:
@@ -71,6 +55,14 @@ class Instruments(Watcher):
             self._transaction_seconds.labels(database)
             for result in ("done", "failed"):
                 self._transactions.labels(database, result)
+
+    def _add_counter(self, family: Family) -> Counter:
+        return Counter(family.base, family.help, family.labels, registry=self._registry)
+
+    def _add_histogram(self, family: Family) -> Histogram:
+        return Histogram(
+            family.name, family.help, family.labels, buckets=PASS_BUCKETS, registry=self._registry
+        )
 
     def collect(self) -> Iterable[Metric]:
         return self._registry.collect()

@@ -1,7 +1,7 @@
 """Declare the names, labels and help texts of all Prometheus metrics.
 
 The number of label values is bounded. Labels for topologies, bridges, ports, ACLs, rules and tenants name
-only objects that currently exist. All other labels take their values from fixed lists.
+only objects that exist or recently did. All other labels take their values from fixed lists.
 """
 
 from __future__ import annotations
@@ -9,13 +9,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+Kind = Literal["counter", "gauge", "histogram"]
 
-@dataclass(frozen=True, slots=True)
+FAMILIES: list[Family] = []
+"""All metrics, in the order of their declarations."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class Family:
     """The definition of a Prometheus metric. The `name` of a counter includes the `_total` suffix."""
 
     name: str
-    kind: Literal["counter", "gauge", "histogram"]
+    kind: Kind
     labels: tuple[str, ...]
     help: str
 
@@ -24,8 +29,16 @@ class Family:
         return self.name.removesuffix("_total")
 
 
+def _declare(name: str, labels: tuple[str, ...], description: str) -> Family:
+    """Add a metric, whose type follows from the last word of its name."""
+    kinds: dict[str, Kind] = {"total": "counter", "seconds": "histogram"}
+    FAMILIES.append(Family(name, kinds.get(name.rsplit("_", maxsplit=1)[-1], "gauge"), labels, description))
+    return FAMILIES[-1]
+
+
 _PORT = ("topology", "tenant", "entity", "bridge", "port")
-_RULE = ("topology", "tenant", "acl", "rule", "direction", "action")
+_RULE = ("topology", "tenant", "acl", "rule_id", "direction", "action", "rule")
+_INTERFACE = ("topology", "tenant", "node", "interface", "network", "direction", "started")
 _TENANT = ("topology", "tenant")
 _ROUTER = ("topology", "tenant", "router")
 _BRIDGE = ("topology", "bridge")
@@ -36,350 +49,264 @@ _NAT_KIND = (
 )
 
 
-def _port_counter_pair(what: str, received: str, sent: str) -> tuple[Family, Family]:
-    return (
-        Family(f"vswitchctl_port_receive_{what}_total", "counter", _PORT, received),
-        Family(f"vswitchctl_port_transmit_{what}_total", "counter", _PORT, sent),
-    )
-
-
-BUILD_INFO = Family(
+BUILD_INFO = _declare(
     "vswitchctl_build_info",
-    "gauge",
     ("version", "python"),
     "The value is always 1. The labels show the versions of vswitchctl and Python.",
 )
-TOPOLOGY_IN_SYNC = Family(
+TOPOLOGY_IN_SYNC = _declare(
     "vswitchctl_topology_in_sync",
-    "gauge",
     ("topology",),
-    (
-        "The value is 1 if the last reconcile pass confirmed that the host matches the topology, and 0 "
-        "otherwise."
-    ),
+    "The value is 1 if the last reconcile pass confirmed that the host matches the topology, and 0 "
+    "otherwise.",
 )
-HEALTH = Family(
+HEALTH = _declare(
     "vswitchctl_health",
-    "gauge",
     ("kind", "topology", "entity", "name"),
-    (
-        "Health of a network component: 1 if it works, 0 if it is down, and 0.5 if it is degraded or its "
-        "health is unknown."
-    ),
+    "Health of a network component: 1 if it works, 0 if it is down, and 0.5 if it is degraded or its "
+    "health is unknown.",
 )
-PROBLEM = Family(
+PROBLEM = _declare(
     "vswitchctl_problem",
-    "gauge",
     ("kind", "severity", "topology", "entity", "cause"),
-    (
-        "The value is 1 for each problem that `vswitchctl status` reports, and the time series ends with the "
-        "problem. The label 'severity' has the value 'down', 'degraded' or 'unknown'."
-    ),
+    "The value is 1 for each problem that `vswitchctl status` reports, and the time series ends with the "
+    "problem. The label 'severity' has the value 'down', 'degraded' or 'unknown'.",
 )
-HOST_INFO = Family(
+HOST_INFO = _declare(
     "vswitchctl_host_info",
-    "gauge",
     ("name",),
     "The value is always 1, and the label is the name of this host.",
 )
-MAINTENANCE = Family(
+MAINTENANCE = _declare(
     "vswitchctl_host_in_maintenance",
-    "gauge",
     ("name",),
     "The value is 1 for each host of the cluster that is in maintenance.",
 )
-STATUS_CHECKS = Family(
+STATUS_CHECKS = _declare(
     "vswitchctl_status_checks_total",
-    "counter",
     (),
     "Number of times that the daemon has looked for problems in the background.",
 )
-PORTS = (
-    *_port_counter_pair(
-        "packets",
-        "Number of packets that the switch has received on the port since the port was opened.",
-        "Number of packets that the switch has sent on the port since the port was opened.",
-    ),
-    *_port_counter_pair(
-        "bytes",
-        "Number of bytes that the switch has received on the port since the port was opened.",
-        "Number of bytes that the switch has sent on the port since the port was opened.",
-    ),
-    *_port_counter_pair(
-        "drops",
-        "Number of incoming packets that the port has dropped since the port was opened.",
-        "Number of outgoing packets that the port has dropped since the port was opened.",
-    ),
-    *_port_counter_pair(
-        "errors",
-        "Number of receive errors on the port since the port was opened.",
-        "Number of transmit errors on the port since the port was opened.",
-    ),
+PORTS = tuple(
+    _declare(f"vswitchctl_port_{name}_total", _PORT, f"Number of {what} since the port was opened.")
+    for name, what in {
+        "receive_packets": "packets that the switch has received on the port",
+        "transmit_packets": "packets that the switch has sent on the port",
+        "receive_bytes": "bytes that the switch has received on the port",
+        "transmit_bytes": "bytes that the switch has sent on the port",
+        "receive_drops": "incoming packets that the port has dropped",
+        "transmit_drops": "outgoing packets that the port has dropped",
+        "receive_errors": "receive errors on the port",
+        "transmit_errors": "transmit errors on the port",
+    }.items()
 )
 """The port metrics must be in the same order as the fields of `PortCounts`."""
 
-BRIDGE_FLOWS = Family(
+BRIDGE_FLOWS = _declare(
     "vswitchctl_bridge_flows",
-    "gauge",
     (*_BRIDGE, "table"),
     "Number of flows in the OpenFlow table, including flows that vswitchctl did not install.",
 )
-BRIDGE_UP = Family(
+BRIDGE_UP = _declare(
     "vswitchctl_bridge_up",
-    "gauge",
     _BRIDGE,
-    (
-        "The value is 1 if the daemon could read the counters of the bridge. Otherwise it is 0, and those "
-        "counters are missing from the scrape."
-    ),
+    "The value is 1 if the daemon could read the counters of the bridge. Otherwise it is 0, and those "
+    "counters are missing from the scrape.",
 )
-SESSION_UP = Family(
+SESSION_UP = _declare(
     "vswitchctl_switch_session_up",
-    "gauge",
     _BRIDGE,
     "The value is 1 if the daemon has an OpenFlow session with the bridge, and 0 otherwise.",
 )
-BOND_MEMBER_UP = Family(
+BOND_MEMBER_UP = _declare(
     "vswitchctl_bond_member_up",
-    "gauge",
     ("topology", "entity", "member"),
-    (
-        "The value is 1 if this member of an uplink's bond is up, and 0 otherwise. A bond member is up "
-        "if it has a link. If the bond uses LACP, the bond member must also have negotiated LACP."
-    ),
+    "The value is 1 if this member of an uplink's bond is up, and 0 otherwise. A bond member is up "
+    "if it has a link. If the bond uses LACP, the bond member must also have negotiated LACP.",
 )
-DHCP_UP = Family(
+DHCP_UP = _declare(
     "vswitchctl_dhcp_up",
-    "gauge",
     ("topology", "network"),
     "The value is 1 if the DHCP and DNS services of the network are running on this host, and 0 otherwise.",
 )
-UPLINK_LOOPS = Family(
+UPLINK_LOOPS = _declare(
     "vswitchctl_uplink_loops",
-    "gauge",
     ("topology", "entity", "network"),
-    (
-        "The value is 1 if the LAN behind the uplink has a loop, so that frames from this host come back "
-        "through the uplink."
-    ),
+    "The value is 1 if the LAN behind the uplink has a loop, so that frames from this host come back "
+    "through the uplink.",
 )
-RULE_PACKETS = Family(
-    "vswitchctl_acl_rule_packets_total", "counter", _RULE, "Number of packets that matched the ACL rule."
+RULE_PACKETS = _declare(
+    "vswitchctl_acl_rule_packets_total", _RULE, "Number of packets that matched the ACL rule."
 )
-RULE_BYTES = Family(
-    "vswitchctl_acl_rule_bytes_total", "counter", _RULE, "Number of bytes that matched the ACL rule."
-)
-RULE_DROPS = Family(
+RULE_BYTES = _declare("vswitchctl_acl_rule_bytes_total", _RULE, "Number of bytes that matched the ACL rule.")
+RULE_DROPS = _declare(
     "vswitchctl_acl_rule_drops_total",
-    "counter",
     _RULE,
     "Number of packets that the ACL rule denied or rejected.",
 )
-TENANT_RX_PACKETS = Family(
-    "vswitchctl_tenant_receive_packets_total",
-    "counter",
-    _TENANT,
-    "Number of packets that the tenant's endpoints sent.",
+RULES = RULE_PACKETS, RULE_BYTES, RULE_DROPS
+INTERFACE_BYTES = _declare(
+    "vswitchctl_interface_bytes_total",
+    _INTERFACE,
+    "Number of bytes that the interface sent (direction=out) or received (direction=in).",
 )
-TENANT_TX_PACKETS = Family(
-    "vswitchctl_tenant_transmit_packets_total",
-    "counter",
-    _TENANT,
-    "Number of packets that were sent to the tenant's endpoints.",
+OUTSIDE_BYTES = _declare(
+    "vswitchctl_interface_outside_bytes_total",
+    _INTERFACE,
+    "Number of those bytes of the interface whose peer is outside the subnets of the topology.",
 )
-TENANT_RX_BYTES = Family(
-    "vswitchctl_tenant_receive_bytes_total",
-    "counter",
-    _TENANT,
-    "Number of bytes that the tenant's endpoints sent.",
+LIMIT_PACKETS, LIMIT_BYTES = (
+    _declare(
+        f"vswitchctl_limit_dropped_{what}_total",
+        _INTERFACE,
+        f"Number of {what} that the rate limits and the storm control of the interface or uplink dropped.",
+    )
+    for what in ("packets", "bytes")
 )
-TENANT_TX_BYTES = Family(
-    "vswitchctl_tenant_transmit_bytes_total",
-    "counter",
-    _TENANT,
-    "Number of bytes that were sent to the tenant's endpoints.",
+TENANT_TRAFFIC = tuple(
+    _declare(f"vswitchctl_tenant_{name}_total", _TENANT, f"Number of {what}.")
+    for name, what in {
+        "receive_packets": "packets that the tenant's endpoints sent",
+        "transmit_packets": "packets that were sent to the tenant's endpoints",
+        "receive_bytes": "bytes that the tenant's endpoints sent",
+        "transmit_bytes": "bytes that were sent to the tenant's endpoints",
+    }.items()
 )
-TENANT_DROPS = Family(
+"""These metrics are in the order of the fields of `PortCounts`."""
+TENANT_DROPS = _declare(
     "vswitchctl_tenant_drops_total",
-    "counter",
     (*_TENANT, "reason"),
-    (
-        "Number of packets that were dropped by the tenant's ports (reason=port), or by ACLs that only "
-        "this tenant uses (reason=acl)."
-    ),
+    "Number of packets that were dropped by the tenant's ports (reason=port), by its rate limits "
+    "(reason=limit), or by ACLs that only this tenant uses (reason=acl).",
 )
-NAT_PACKETS = Family(
+NAT_PACKETS = _declare(
     "vswitchctl_nat_packets_total",
-    "counter",
     (*_ROUTER, "kind"),
     f"Number of packets that reached the router's NAT in either direction. {_NAT_KIND}",
 )
-NAT_BYTES = Family(
+NAT_BYTES = _declare(
     "vswitchctl_nat_bytes_total",
-    "counter",
     (*_ROUTER, "kind"),
     f"Number of bytes that reached the router's NAT in either direction. {_NAT_KIND}",
 )
-NAT_DROPS = Family(
+NAT_DROPS = _declare(
     "vswitchctl_nat_drops_total",
-    "counter",
     _ROUTER,
-    (
-        "Number of packets of new outbound connections that the router dropped because no NAT port was free. "
-        "Only the userspace datapath counts them. On the kernel datapath, read `insert_failed` in the output "
-        "of `conntrack -S`, which also includes the host's own connections."
-    ),
+    "Number of packets of new outbound connections that the router dropped because no NAT port was free. "
+    "Only the userspace datapath counts them. On the kernel datapath, read `insert_failed` in the output "
+    "of `conntrack -S`, which also includes the host's own connections.",
 )
-PASS_SECONDS = Family(
+PASS_SECONDS = _declare(
     "vswitchctl_reconcile_pass_seconds",
-    "histogram",
     (),
     "Time in seconds that each iteration of the reconcile loop takes.",
 )
-PASSES = Family(
+PASSES = _declare(
     "vswitchctl_reconcile_passes_total",
-    "counter",
     ("result",),
-    (
-        "Number of passes of the reconcile loop. The label 'result' has the value 'unchanged', "
-        "'changed', 'failed' (a change was refused) or 'stale' (the state of the host could not be "
-        "read)."
-    ),
+    "Number of passes of the reconcile loop. The label 'result' has the value 'unchanged', "
+    "'changed', 'failed' (a change was refused) or 'stale' (the state of the host could not be "
+    "read).",
 )
-HANGING = Family(
+HANGING = _declare(
     "vswitchctl_reconcile_hanging",
-    "gauge",
     (),
     "The value is 1 while the reconcile loop for the host or for a remote switch is stuck, and 0 otherwise.",
 )
-FLOW_MODS = Family(
+FLOW_MODS = _declare(
     "vswitchctl_flow_mods_total",
-    "counter",
     (),
     "Number of requests to add or delete a flow that the daemon sent to the switches.",
 )
-SWITCH_READS = Family(
+SWITCH_READS = _declare(
     "vswitchctl_switch_reads_total",
-    "counter",
     (),
     "Number of times that the daemon read the counters of a bridge.",
 )
-DIRTY_BRIDGES = Family(
-    "vswitchctl_dirty_bridges", "gauge", (), "Number of bridges whose flows the daemon must read again."
+DIRTY_BRIDGES = _declare(
+    "vswitchctl_dirty_bridges", (), "Number of bridges whose flows the daemon must read again."
 )
-OPERATIONS = Family(
+OPERATIONS = _declare(
     "vswitchctl_operations_running",
-    "gauge",
     (),
     "Number of apply and destroy operations that are in progress.",
 )
-PACKET_QUEUE = Family(
+PACKET_QUEUE = _declare(
     "vswitchctl_packet_in_queue_length",
-    "gauge",
     (),
     "Number of packet-in messages from the switches that are waiting for the daemon to process them.",
 )
-PACKETS_PUSHED_OUT = Family(
+PACKETS_PUSHED_OUT = _declare(
     "vswitchctl_packet_in_drops_total",
-    "counter",
     (),
     "Number of packet-in messages that the daemon dropped from its queue to make room for newer messages.",
 )
-DRIFT_FOUND = Family(
+DRIFT_FOUND = _declare(
     "vswitchctl_drift_found_total",
-    "counter",
     (),
-    (
-        "Number of times that an object on the host was changed and no longer matched the declared "
-        "topology (drift)."
-    ),
+    "Number of times that an object on the host was changed and no longer matched the declared "
+    "topology (drift).",
 )
-DRIFT_HEALED = Family(
+DRIFT_HEALED = _declare(
     "vswitchctl_drift_healed_total",
-    "counter",
     (),
     "Number of times that a drifted topology object was restored to its declared state.",
 )
-MIGRATIONS = Family(
+MIGRATIONS = _declare(
     "vswitchctl_migrations_total",
-    "counter",
     ("outcome",),
-    (
-        "Number of VM migrations to this host. The label 'outcome' has the value 'finished', 'rolled-back' "
-        "or 'failed'."
-    ),
+    "Number of VM migrations to this host. The label 'outcome' has the value 'finished', 'rolled-back' "
+    "or 'failed'.",
 )
-MIGRATION_SECONDS = Family(
+MIGRATION_SECONDS = _declare(
     "vswitchctl_migration_phase_seconds",
-    "histogram",
     ("phase",),
-    (
-        "Time in seconds that each phase of an incoming VM migration takes. The label 'phase' is "
-        "'prepare', 'switch' (the switchover) or 'activate'."
-    ),
+    "Time in seconds that each phase of an incoming VM migration takes. The label 'phase' is "
+    "'prepare', 'switch' (the switchover) or 'activate'.",
 )
-MIGRATED_CONNECTIONS = Family(
+MIGRATED_CONNECTIONS = _declare(
     "vswitchctl_migration_connections_total",
-    "counter",
     ("result",),
-    (
-        "Number of tracked connections in incoming VM migrations. The label 'result' is 'carried' "
-        "(transferred to this host) or 'left' (not transferred)."
-    ),
+    "Number of tracked connections in incoming VM migrations. The label 'result' is 'carried' "
+    "(transferred to this host) or 'left' (not transferred).",
 )
-DATABASE_UP = Family(
+DATABASE_UP = _declare(
     "vswitchctl_database_up",
-    "gauge",
     ("database",),
-    (
-        "The value is 1 if the database replies, and 0 otherwise. The label 'database' names the database: "
-        "'intent' or 'open_vswitch'."
-    ),
+    "The value is 1 if the database replies, and 0 otherwise. The label 'database' names the database: "
+    "'intent' or 'open_vswitch'.",
 )
-TRANSACTIONS = Family(
+TRANSACTIONS = _declare(
     "vswitchctl_database_transactions_total",
-    "counter",
     ("database", "result"),
     "Number of database transactions. The label 'result' has the value 'done' or 'failed'.",
 )
-TRANSACTION_SECONDS = Family(
+TRANSACTION_SECONDS = _declare(
     "vswitchctl_database_transaction_seconds",
-    "histogram",
     ("database",),
     "Duration of database transactions, in seconds.",
 )
-EVENTS = Family(
-    "vswitchctl_events_total", "counter", ("kind",), "Number of events that the daemon has recorded."
-)
-EVENTS_LOST = Family(
+EVENTS = _declare("vswitchctl_events_total", ("kind",), "Number of events that the daemon has recorded.")
+EVENTS_LOST = _declare(
     "vswitchctl_events_lost_total",
-    "counter",
     (),
     "Total number of events that the subscribers of the event stream have missed.",
 )
-FOLLOWERS = Family(
-    "vswitchctl_event_followers", "gauge", (), "Number of clients that are subscribed to the event stream."
+FOLLOWERS = _declare(
+    "vswitchctl_event_followers", (), "Number of clients that are subscribed to the event stream."
 )
-REQUESTS = Family(
+REQUESTS = _declare(
     "vswitchctl_api_requests_total",
-    "counter",
     ("method", "route", "status"),
-    (
-        "Number of responses of the REST API. The label 'route' is the path template, and is empty if no "
-        "route matches the request."
-    ),
+    "Number of responses of the REST API. The label 'route' is the path template, and is empty if no "
+    "route matches the request.",
 )
 
 FAULT_GAUGES = (UPLINK_LOOPS,)
 """Each of these gauges is 1 while its fault, such as a network loop, is present."""
 
-FAMILIES: tuple[Family, ...] = (
-    BUILD_INFO, TOPOLOGY_IN_SYNC, HEALTH, PROBLEM, HOST_INFO, MAINTENANCE, STATUS_CHECKS,
-    *PORTS, BRIDGE_FLOWS, BRIDGE_UP, SESSION_UP, BOND_MEMBER_UP,
-    DHCP_UP, UPLINK_LOOPS, RULE_PACKETS, RULE_BYTES,
-    RULE_DROPS, TENANT_RX_PACKETS, TENANT_TX_PACKETS, TENANT_RX_BYTES, TENANT_TX_BYTES, TENANT_DROPS,
+SUMS = (
+    *RULES, INTERFACE_BYTES, OUTSIDE_BYTES, LIMIT_PACKETS, LIMIT_BYTES, *TENANT_TRAFFIC, TENANT_DROPS,
     NAT_PACKETS, NAT_BYTES, NAT_DROPS,
-    PASS_SECONDS, PASSES, HANGING, FLOW_MODS, SWITCH_READS, DIRTY_BRIDGES, OPERATIONS, PACKET_QUEUE,
-    PACKETS_PUSHED_OUT, DRIFT_FOUND, DRIFT_HEALED, MIGRATIONS, MIGRATION_SECONDS, MIGRATED_CONNECTIONS,
-    DATABASE_UP, TRANSACTIONS, TRANSACTION_SECONDS, EVENTS, EVENTS_LOST, FOLLOWERS, REQUESTS,
 )  # fmt: skip
+"""The metrics that `Sums` keeps, of which a tenant may read its own series."""

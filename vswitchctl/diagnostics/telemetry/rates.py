@@ -6,16 +6,18 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
-from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
-from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, since, top
+from vswitchctl.diagnostics.telemetry.counts import Counts, since, top
 from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks
 from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts
 from vswitchctl.model.views.top import TopBy, TopView
+from vswitchctl.pipeline.tables import OUTSIDE_TABLES
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.bridge_requests import ask_bridges
 
 CACHE_INTERVAL = 1.0
 """The counters of a bridge are cached for this many seconds."""
@@ -45,13 +47,13 @@ class CounterCache:
                 self._last.pop(obsolete_bridge)
                 self._bridge_locks.pop(obsolete_bridge, None)
             locks = {bridge: self._bridge_locks[bridge] for bridge in requested}
-        all_counts = {}
-        for bridge, lock in locks.items():
-            with lock:
-                counts = self._counts(bridge, not_before)
-            if isinstance(counts, BridgeCounts):
-                all_counts[bridge] = counts
-        return all_counts
+
+        def ask(bridge: str) -> BridgeCounts | RetryableError:
+            with locks[bridge]:
+                return self._counts(bridge, not_before)
+
+        replies = ask_bridges(ask, locks)
+        return {bridge: reply for bridge, reply in replies.items() if isinstance(reply, BridgeCounts)}
 
     def _counts(self, bridge: str, not_before: float) -> BridgeCounts | RetryableError:
         """Return the cached counters of a bridge, or read them again if they are too old.
@@ -63,7 +65,8 @@ class CounterCache:
             read_at, cached_result = cached
             if read_at >= max(not_before, self._clock() - CACHE_INTERVAL):
                 return cached_result
-        self.reads += 1
+        with self._lock:
+            self.reads += 1
         result: BridgeCounts | RetryableError
         try:
             result = self._read(bridge)
@@ -77,9 +80,9 @@ class CounterService:
     """Provides the traffic counters and rates of this host's bridges. The class is thread-safe."""
 
     def __init__(self, flows: FlowService, loop: LoopHandle) -> None:
-        self._flows = flows
+        self.names = flows.names
         self._loop = loop
-        self._tables = frozenset(
+        self._tables = OUTSIDE_TABLES.union(
             table for hooks in load_hooks(MetricsHooks).values() for table in hooks.counted_tables
         )
         self._reads = CounterCache(self._read)
@@ -88,13 +91,6 @@ class CounterService:
     def reads(self) -> int:
         """Return how many times the daemon has read the counters of a bridge since it started."""
         return self._reads.reads
-
-    def names(self) -> HostNames:
-        """Return the lookup tables that translate port numbers and other switch IDs to names.
-
-        Raise Unreachable if the current state cannot be read.
-        """
-        return self._flows.names()
 
     def counts(self, not_before: float = 0.0) -> Counts:
         """Return the counters of every bridge that replies.
@@ -111,7 +107,11 @@ class CounterService:
         # If the OpenFlow session is down, fail immediately instead of waiting for the counters.
         if not openflow.connected(bridge):
             raise Unreachable(f"there is no OpenFlow session with bridge '{bridge}'")
-        return openflow.counters(bridge, self._tables)
+        counts = openflow.counters(bridge, self._tables)
+        if not self._loop.snapshot().last_pass.desired.meters.get(bridge):
+            return counts
+        drops = {number: meter.dropped for number, meter in openflow.meter_counts(bridge).items()}
+        return replace(counts, rules={**counts.rules, **drops})
 
     def top(self, by: TopBy, window: float) -> tuple[TopView, ...]:
         """Measure traffic rates for `window` seconds, and return the busiest entries first.
@@ -123,5 +123,6 @@ class CounterService:
         # The switch does not report counter changes, so wait and read the counters again.
         threading.Event().wait(max(0.0, end - time.monotonic()))
         after = self.counts(end)
-        names = self.names()
-        return top(by, names, Tenants(names.intent), since(earlier, after))
+        return top(
+            by, self.names(), self._loop.snapshot().last_pass.desired.meter_owners, since(earlier, after)
+        )

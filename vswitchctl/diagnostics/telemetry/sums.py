@@ -1,112 +1,242 @@
-"""Maintain monotonic traffic counters for tenants and features.
+"""Add up the differences between readings, so that no total falls when a port or a flow is deleted.
 
-A plain sum over ports and flows would decrease when a port is deleted, and Prometheus would interpret the
-decrease as a counter reset. This module therefore adds up the differences between readings.
+docs/design/telemetry.md explains when the counters are read.
 """
 
 from __future__ import annotations
 
 import threading
-from collections import defaultdict
-from collections.abc import Iterator
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from operator import attrgetter
+from pathlib import Path
 
-from prometheus_client import Metric
-from prometheus_client.core import CounterMetricFamily
-
-from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.telemetry import metric_families
-from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants, by_port, since
-from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
+from vswitchctl.diagnostics.telemetry import metric_families as families
+from vswitchctl.diagnostics.telemetry.counts import Counts, counter_increase, since
+from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks, Row
+from vswitchctl.diagnostics.telemetry.metric_families import Family
+from vswitchctl.diagnostics.telemetry.rates import CounterService
+from vswitchctl.diagnostics.telemetry.sources import Source, find_sources
+from vswitchctl.drivers.saved_model import SavedModel
+from vswitchctl.errors import RetryableError
 from vswitchctl.feature import load_hooks
-from vswitchctl.model.state.counters import BridgeCounts
+from vswitchctl.model.state.counters import BridgeCounts, CounterKey, PortCounts
+from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.views.tokens import TenantName
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.runtime.differences import only_keys
+from vswitchctl.runtime.memo import Latest
+
+RETENTION = 3600.0
+"""A series keeps its final value for this many seconds."""
 
 _Labels = tuple[str, ...]
-
-_Series = tuple[str, _Labels]
-"""A time series is identified by the name of its metric and the values of its labels."""
-
-_TENANT_TRAFFIC_FAMILIES = (
-    metric_families.TENANT_RX_PACKETS,
-    metric_families.TENANT_TX_PACKETS,
-    metric_families.TENANT_RX_BYTES,
-    metric_families.TENANT_TX_BYTES,
-)
-_TENANT_FAMILIES = (*_TENANT_TRAFFIC_FAMILIES, metric_families.TENANT_DROPS)
+_Increases = list[tuple[Source, tuple[int, ...]]]
 
 
-class Sums:
-    """Thread-safe running totals of traffic, for example for each tenant or ACL rule.
+@dataclass(slots=True)
+class Total:
+    """A time series, whose labels begin with the topology and the tenant."""
 
-    A total is deleted when its tenant or rule is deleted from the topology.
-    """
+    labels: _Labels
+    tenant_id: str
+    started: str
+    value: float = 0.0
+    expires: float = 0.0
 
-    def __init__(self) -> None:
+
+@dataclass
+class Ledger:
+    """The totals of each metric, and the last readings, which they include."""
+
+    totals: dict[str, dict[str, Total]] = field(default_factory=dict)
+    readings: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    bridges: dict[str, BridgeCounts] = field(default_factory=dict)
+
+
+class Sums(Watcher):
+    """The thread-safe totals of interfaces, tenants and features. Nothing is done before the first scrape."""
+
+    def __init__(self, counters: CounterService, loop: LoopHandle, run_dir: Path) -> None:
+        self._counters = counters
+        self._loop = loop
+        self._queues = loop.netlink.final_counts, loop.openflow.final_counts
+        self._file = SavedModel(run_dir / "usage.json", Ledger, "earlier traffic is counted again")
+        self._ledger = self._file.read() or Ledger()
         self._lock = threading.Lock()
-        self._last_readings: Counts = {}
-        self._sums: dict[_Series, float] = {}
+        self._find_sources = Latest(find_sources)
+        self._sources: dict[CounterKey, Source] = {}
+        self._is_edited = False
+        self._taken_at = dict[CounterKey, float]()
 
-    def collect(self, names: HostNames | None, tenants: Tenants, counts: Counts) -> Iterator[Metric]:
-        """Add the latest traffic to the running totals, and yield the totals as Prometheus metrics.
+    def begins(self) -> None:
+        self._loop.openflow.final_counts.is_wanted = bool(self._ledger.totals)
 
-        If the switches could not be read, `names` is None and the totals stay unchanged.
-        """
+    def before_edit(self) -> None:
+        self._is_edited = True
+        self._read()
+
+    def _read(self) -> None:
+        if self._ledger.totals:
+            with suppress(RetryableError):
+                self.add(self._counters.counts(time.monotonic()))
+
+    def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
+        if not self._ledger.totals:
+            for queue in self._queues:
+                queue.clear()
+        elif any(self._queues):
+            with self._lock:
+                self._sources |= self._find_sources(before)
+                self._add_traffic(self._take_final_counts())
+                self._save()
+        if self._is_edited or pass_changes.flows:  # Replaced flows count from zero again.
+            self._is_edited = False
+            self._read()
+
+    def add(self, counts: Counts) -> None:
+        """Add the traffic since the last reading. Raises Unreachable."""
+        ofports = self._loop.ofports() if counts else {}
         with self._lock:
-            if names is not None:
-                self._add(names, tenants, counts)
-            sums = sorted(self._sums.items())
-        rows_by_metric: dict[str, list[tuple[_Labels, float]]] = defaultdict(list)
-        for (name, labels), value in sums:
-            rows_by_metric[name].append((labels, value))
-        counters = [family for hooks in load_hooks(MetricsHooks).values() for family in hooks.counters]
-        for family in sorted((*_TENANT_FAMILIES, *counters), key=metric_families.FAMILIES.index):
-            metric = CounterMetricFamily(family.base, family.help, labels=family.labels)
-            for labels, value in rows_by_metric[family.name]:
-                metric.add_metric(labels, value)
-            yield metric
+            done = self._loop.snapshot().last_pass
+            if (
+                done.ovs is None
+            ):  # No pass has read the host yet, so every bridge and rule would seem deleted.
+                return
+            current = self._find_sources(done)
+            self._sources |= current
+            increases = self._take_final_counts()
+            counts = {name: new for name, new in counts.items() if self._is_latest((name, 0), new.moment)}
+            for bridge, reading in counts.items():
+                for number, values in reading.rules.items():
+                    increases += self._take((bridge, number), values, reading.moment)
+            for port, number in ofports.items():
+                if port.bridge in counts and number in counts[port.bridge].ports:
+                    reading = counts[port.bridge]
+                    increases += self._take(port.name, reading.ports[number], reading.moment)
+            self._add_features(done, counts)
+            self._add_traffic(increases)
+            self._sources = dict(current)
+            self._save()
 
-    def _add(self, names: HostNames, tenants: Tenants, counts: Counts) -> None:
-        """Add the traffic since the last reading to the totals."""
-        # A bridge that is read for the first time starts from zero.
-        baseline = {bridge: BridgeCounts() for bridge in counts}
-        baseline.update(
-            (bridge, reading) for bridge, reading in self._last_readings.items() if bridge in counts
-        )
-        new_traffic = since(baseline, counts)
-        added: dict[_Series, float] = defaultdict(float)
-        for family, labels, value in _list_increments(names, tenants, new_traffic):
-            added[family.name, labels] += value
-        # Every existing tenant and rule is in `added`, even without traffic. All other totals are deleted.
-        self._sums = {series: self._sums.get(series, 0.0) + value for series, value in added.items()}
-        self._remember_readings(names, counts)
+    def rows(self, family: Family, tenant: TenantName | None = None) -> Iterable[Row]:
+        """Return the series of a metric, or only those of a tenant."""
+        with self._lock:
+            totals = list(self._ledger.totals.get(family.name, {}).values())
+        if tenant is not None:
+            intent = self._loop.snapshot().last_pass.intent
+            own = {intent[name].tenant_ids.get(tenant.name) for name in filter(tenant.within, intent)}
+            totals = [total for total in totals if total.tenant_id in own]
+        # The series of a new tenant replaces that of an earlier one, unless `started` tells them apart.
+        length = len(family.labels)
+        return {(*total.labels, total.started)[:length]: total.value for total in totals}.items()
 
-    def _remember_readings(self, names: HostNames, counts: Counts) -> None:
-        """Keep the latest reading of each bridge, even if it is an older one, and forget deleted bridges."""
-        latest = {**self._last_readings, **counts}
-        self._last_readings = only_keys(latest, names.bridges)
+    def _take_final_counts(self) -> _Increases:
+        finals = []
+        for queue in self._queues:
+            while queue:
+                finals.append(queue.popleft())
+        increases: _Increases = []
+        for key, values, moment, ends in sorted(finals, key=attrgetter("moment")):
+            increases += self._take(key, values, moment)
+            if ends:
+                self._ledger.readings.pop(str(key), None)
+        return increases
+
+    def _is_latest(self, key: CounterKey, moment: float) -> bool:
+        """Note a reading, and check that no later one came first. The number 0 stands for a bridge."""
+        self._taken_at[key] = max(moment, self._taken_at.get(key, 0))
+        return self._taken_at[key] == moment
+
+    def _take(self, key: CounterKey, values: tuple[int, ...], moment: float) -> _Increases:
+        """Return the increase of an interface's counter."""
+        if key not in self._sources or not self._is_latest(key, moment):
+            return []
+        source = self._sources[key]
+        if source.kind == "port" and not any(values[:4]):  # The device may be gone.
+            return [(source, PortCounts())]
+        readings = self._ledger.readings
+        increase = counter_increase(readings.get(str(key)), values)
+        readings[str(key)] = values
+        return [(source, increase)]
+
+    def _add_traffic(self, increases: _Increases) -> None:
+        delivered = Counter[_Labels]()
+        dropped = Counter[_Labels]()
+        # The outside comes last, because it needs the two other kinds.
+        for (kind, direction, labels, owner), values in sorted(
+            increases, key=lambda item: item[0].kind == "outside"
+        ):
+            if kind == "port":
+                traffic = PortCounts(*values)
+                delivered[labels] += traffic.tx_bytes
+                self._grow(owner, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
+                self._grow(owner, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
+                for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):
+                    self._grow(owner, family, labels[:2], value)
+                self._grow(
+                    owner, families.TENANT_DROPS, (*labels[:2], kind), traffic.rx_dropped + traffic.tx_dropped
+                )
+                continue
+            packets, octets = values
+            series = *labels, direction
+            if kind == "limit":
+                dropped[series] += octets
+                self._grow(owner, families.LIMIT_PACKETS, series, packets)
+                self._grow(owner, families.LIMIT_BYTES, series, octets)
+                if labels[1]:  # An uplink has no tenant.
+                    self._grow(owner, families.TENANT_DROPS, (*labels[:2], kind), packets)
+                continue
+            # A flow also counts what a meter then drops, so leave out the outside's share of the drops.
+            if direction == "in" and dropped[series]:
+                octets = octets * delivered[labels] // (delivered[labels] + dropped[series])
+            self._grow(owner, families.OUTSIDE_BYTES, series, octets)
+
+    def _add_features(self, done: Pass, counts: Counts) -> None:
+        earlier = self._ledger.bridges
+        traffic = since({bridge: earlier.get(bridge, BridgeCounts()) for bridge in counts}, counts)
+        earlier |= {bridge: BridgeCounts(rules=reading.rules) for bridge, reading in counts.items()}
+        self._ledger.bridges = only_keys(earlier, done.desired.ovs.bridges)
+        # A deleted rule keeps no final value, because another one takes its position.
+        for family in families.RULES:
+            for total in self._ledger.totals.get(family.name, {}).values():
+                total.expires = 0
+        increments = list(_list_zeros(done.intent))
+        for hooks in load_hooks(MetricsHooks).values():
+            increments += hooks.count(done.intent, traffic)
+        for family, labels, value in increments:
+            self._grow(done.intent[labels[0]].tenant_ids.get(labels[1], ""), family, labels, value)
+
+    def _grow(self, tenant_id: str, family: Family, labels: _Labels, value: float) -> None:
+        identity = labels[:-1] if family.labels[-1] == "rule" else labels  # A rule's position can change.
+        key = " ".join((tenant_id, *identity))
+        totals = self._ledger.totals.setdefault(family.name, {})
+        now = time.time()
+        if key not in totals:
+            totals[key] = Total(labels, tenant_id, f"{now:.0f}")
+        total = totals[key]
+        total.labels = labels
+        total.value += value
+        total.expires = now + RETENTION
+
+    def _save(self) -> None:
+        now = time.time()
+        for name, totals in self._ledger.totals.items():
+            self._ledger.totals[name] = {key: total for key, total in totals.items() if total.expires > now}
+        oldest = time.monotonic() - RETENTION
+        self._taken_at = {key: moment for key, moment in self._taken_at.items() if moment > oldest}
+        self._file.save(self._ledger)
 
 
-def _list_increments(names: HostNames, tenants: Tenants, counts: Counts) -> Iterator[Increment]:
-    """Yield the amount by which each series grows. `counts` holds the traffic since the last reading."""
-    # Begin with a zero for each tenant, so that an idle tenant keeps its series.
-    for topology, stored in names.intent.items():
+def _list_zeros(intent: Intent) -> Iterator[Increment]:
+    """Give each tenant its series on every host, so that they exist before its first traffic."""
+    for topology, stored in intent.items():
         for tenant in stored.topology.tenants:
-            for family in _TENANT_TRAFFIC_FAMILIES:
-                yield family, (topology, tenant), 0.0
-            for reason in ("acl", "port"):
-                yield metric_families.TENANT_DROPS, (topology, tenant, reason), 0.0
-    for port in by_port(names, tenants, counts):
-        if port.tenant and port.summed:
-            tenant_labels = (port.owner.topology, port.tenant)
-            traffic = port.counts
-            yield metric_families.TENANT_RX_PACKETS, tenant_labels, traffic.rx_packets
-            yield metric_families.TENANT_TX_PACKETS, tenant_labels, traffic.tx_packets
-            yield metric_families.TENANT_RX_BYTES, tenant_labels, traffic.rx_bytes
-            yield metric_families.TENANT_TX_BYTES, tenant_labels, traffic.tx_bytes
-            yield (
-                metric_families.TENANT_DROPS,
-                (*tenant_labels, "port"),
-                traffic.rx_dropped + traffic.tx_dropped,
-            )
-    for hooks in load_hooks(MetricsHooks).values():
-        yield from hooks.count(names.intent, tenants, counts)
+            for family in families.TENANT_TRAFFIC:
+                yield family, (topology, tenant), 0
+            for reason in ("acl", "limit", "port"):
+                yield families.TENANT_DROPS, (topology, tenant, reason), 0

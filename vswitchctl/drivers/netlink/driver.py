@@ -23,7 +23,7 @@ from vswitchctl.drivers.netlink.ingress_filter import (
     changed_device,
 )
 from vswitchctl.drivers.netlink.inner_marks import find_external_node
-from vswitchctl.drivers.netlink.link_events import is_relevant_event, outdates_cache
+from vswitchctl.drivers.netlink.link_events import is_relevant_event, outdates_cache, parse_final_counts
 from vswitchctl.drivers.netlink.message import get_nsid
 from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
 from vswitchctl.drivers.netlink.parse import parse_ingress_index, parse_link_header, parse_nsid
@@ -34,6 +34,7 @@ from vswitchctl.drivers.netlink.writer import Writer
 from vswitchctl.drivers.netns import NETNS_DIR, open_namespace, run_in_thread
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.changes import Action, Change, Failure, Kind
+from vswitchctl.model.state.counters import FinalCounts
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_protection import DeviceProtection, ForeignDevices, Repair
 from vswitchctl.model.state.resources import LINKED_NAMESPACE, OWN_NAMESPACE, ROOT, ObservedNetlink
@@ -88,6 +89,7 @@ class NetlinkDriver:
 
     def __init__(self, on_change: Callable[[], None] | None = None) -> None:
         self._on_change = on_change or (lambda: None)
+        self.final_counts = FinalCounts()
         self._lock = threading.RLock()
         self._watch = Watch()
         self._host = HostNamespaces()
@@ -326,7 +328,7 @@ class NetlinkDriver:
 
         def handle_event(kind: int, body: bytes) -> None:
             if name == ROOT:
-                self._forget_changed_filters(kind, body)
+                self._handle_root_event(kind, body)
             if name in self._dirty:
                 return
             if kind in shaping.SHAPING_EVENTS:
@@ -352,13 +354,14 @@ class NetlinkDriver:
             self._must_notify = True
             self._dirty_links |= newly_dirty_links
 
-    def _forget_changed_filters(self, kind: int, body: bytes) -> None:
+    def _handle_root_event(self, kind: int, body: bytes) -> None:
         if kind in FILTER_EVENTS:
             index = changed_device(body)
             if index is not None and self._filters.forget(index):
                 self._must_notify = True
         elif kind == rtnl.RTM_DELLINK:
             self._filters.forget(_link_index(body))
+            self.final_counts.extend(parse_final_counts(body))
 
     def _mark_dirty(self, name: str) -> None:
         if name not in self._dirty:

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import socket
+import struct
+import time
+from collections.abc import Iterator
 
 from pyroute2.netlink import rtnl
 
-from vswitchctl.drivers.netlink.message import LO_INDEX, RT_SCOPE_UNIVERSE
+from vswitchctl.drivers.netlink.message import IFLA, LINK, LO_INDEX, RT_SCOPE_UNIVERSE
 from vswitchctl.drivers.netlink.namespace_cache import Contents
 from vswitchctl.drivers.netlink.parse import (
     TAP,
     Address,
     Link,
+    attributes,
     is_foreign_route,
     parse_address,
     parse_link,
     parse_link_header,
 )
+from vswitchctl.model.state.counters import FinalCount, PortCounts
 from vswitchctl.model.state.resources import ROUTE_PROTOCOL
 
 
@@ -32,6 +37,19 @@ def is_relevant_event(contents: Contents | None, kind: int, body: bytes) -> bool
     if kind in (rtnl.RTM_NEWADDR, rtnl.RTM_DELADDR):
         return _is_relevant_address_event(contents, kind, body)
     return kind in (rtnl.RTM_NEWROUTE, rtnl.RTM_DELROUTE) and not is_foreign_route(body)
+
+
+def parse_final_counts(body: bytes) -> Iterator[FinalCount]:
+    """Yield the packets and bytes of a deleted device (struct rtnl_link_stats64), if the event has them.
+
+    A veth device reports zero, because what it has received is kept by its peer, which is already detached
+    (veth_get_stats64 and veth_dellink in drivers/net/veth.c).
+    """
+    stats = attributes(body, LINK.size).get(IFLA["IFLA_STATS64"])
+    if stats:
+        link = parse_link(body)
+        values = () if link.kind == "veth" else struct.unpack_from("=4Q", stats)
+        yield FinalCount(link.name, PortCounts(*values), time.monotonic())
 
 
 def _is_relevant_link_event(contents: Contents, kind: int, body: bytes) -> bool:

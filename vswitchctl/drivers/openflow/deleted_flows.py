@@ -14,6 +14,12 @@ Counts = dict[int, tuple[int, int]]
 """A mapping from a flow cookie to a packet count and a byte count."""
 
 
+def add_flows(counts: Counts, flows: Iterable[CountedFlow]) -> None:
+    for flow in flows:
+        packets, byte_count = counts.get(cookie(flow.value), (0, 0))
+        counts[cookie(flow.value)] = packets + flow.packets, byte_count + flow.octets
+
+
 class DeletedFlowCounts:
     """A thread-safe store for the counters of deleted flows.
 
@@ -38,9 +44,7 @@ class DeletedFlowCounts:
         with self._lock:
             counts = self._bridges[bridge]
             previous_counts = dict(self._bridges[bridge])
-            for flow in flows:
-                packets, byte_count = counts.get(cookie(flow.value), (0, 0))
-                counts[cookie(flow.value)] = packets + flow.packets, byte_count + flow.octets
+            add_flows(counts, flows)
             if counts != previous_counts:
                 self._write()
 

@@ -14,7 +14,7 @@ from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT, Channel, Limits
 from vswitchctl.drivers.openflow.conntrack_flush import flush_connection
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount, read_meter_counts, read_queue_counts
-from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
+from vswitchctl.drivers.openflow.deleted_flows import Counts, DeletedFlowCounts, add_flows
 from vswitchctl.drivers.openflow.dump_portions import (
     add_table_counts,
     bodies,
@@ -51,12 +51,14 @@ from vswitchctl.drivers.openflow.wire import (
     table_request,
 )
 from vswitchctl.errors import ApplyError, Unreachable
-from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable
+from vswitchctl.model.flow import CountedFlow, FlowKey, FlowTable, table_id
 from vswitchctl.model.group import OUR_GROUPS, GroupTable
 from vswitchctl.model.meter import MeterValue
 from vswitchctl.model.state.conntrack import Connection
-from vswitchctl.model.state.counters import BridgeCounts, PortCounts
+from vswitchctl.model.state.counters import BridgeCounts, FinalCount, FinalCounts, PortCounts
 from vswitchctl.pipeline.punt import PacketIn, PacketOut
+from vswitchctl.pipeline.tables import RULE_TABLES
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.runtime.time_scale import scaled
 
 SESSION_TIMEOUT = scaled(5.0)
@@ -123,6 +125,7 @@ class OpenFlowDriver:
         self._locks: dict[str, threading.Lock] = {}
         # The flows that were just installed in an empty bridge. The next read shares these objects.
         self._sent: dict[str, FlowTable] = {}
+        self.final_counts = FinalCounts()
         self._deleted_counts = DeletedFlowCounts(former)
         self._packets = None if on_packet is None else PacketIns(on_packet, self._send_packet)
         self._sessions = Sessions(self._transports, self)
@@ -254,6 +257,7 @@ class OpenFlowDriver:
         ports: dict[int, PortCounts] = {}
         flows_per_table: dict[int, int] = {}
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
+            moment = time.monotonic()
             counts_by_cookie = self._deleted_counts.of(bridge)
             ports_xid, tables_xid = channel.reserve(2)
             channel.send([port_request(ports_xid) + table_request(tables_xid)])
@@ -264,7 +268,7 @@ class OpenFlowDriver:
             portions = split_tables(flows_per_table, tables)
             for body in request_portions(channel, portions, self._limits.silence):
                 add_counts(counts_by_cookie, body)
-        return BridgeCounts(ports, flows_per_table, counts_by_cookie, time.monotonic())
+        return BridgeCounts(ports, flows_per_table, counts_by_cookie, moment)
 
     def exhausted_requests(self) -> dict[tuple[str, int], float]:
         """Return when a tenant last exceeded its ARP requests, by the bridge and the tag of the network."""
@@ -303,8 +307,16 @@ class OpenFlowDriver:
                 self._sent[bridge] = add
             refused = program(channel, add, remove, REPLY_TIMEOUT, progress or (lambda count: None), blank)
             deleted_keys = frozenset(remove) - {failure.key for failure in refused}
-            self._deleted_counts.add(bridge, (flow for flow in counted_flows if flow.key in deleted_keys))
+            deleted = [flow for flow in counted_flows if flow.key in deleted_keys]
+            self._deleted_counts.add(bridge, (flow for flow in deleted if table_id(flow.key) in RULE_TABLES))
+            outside: Counts = {}
+            add_flows(outside, (flow for flow in deleted if table_id(flow.key) not in RULE_TABLES))
+            self._report_final_counts(bridge, outside)
             return refused
+
+    def _report_final_counts(self, bridge: str, counts: Counts) -> None:
+        for number, values in counts.items():
+            self.final_counts.append(FinalCount((bridge, number), values, time.monotonic()))
 
     def deleted_counts(self, bridge: str) -> dict[int, tuple[int, int]]:
         """Return the packet and byte counts that were saved when flows were deleted, by cookie."""
@@ -397,6 +409,9 @@ class OpenFlowDriver:
         modified instead of added. Deleting a meter deletes the flows that use it. Raises Unreachable.
         """
         with self._channel(bridge) as channel:
+            if present or remove:  # A change resets the counters of a meter.
+                meters = only_keys(read_meter_counts(channel, REPLY_TIMEOUT), {*present, *remove})
+                self._report_final_counts(bridge, {number: meter.dropped for number, meter in meters.items()})
             return program_meters(channel, put, present, remove, REPLY_TIMEOUT)
 
     def meter_counts(self, bridge: str) -> dict[int, MeterCount]:

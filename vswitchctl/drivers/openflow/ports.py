@@ -65,16 +65,6 @@ def parse_port_names(body: bytes) -> Iterator[tuple[str, int]]:
 def parse_port_stats(body: bytes) -> Iterator[tuple[int, PortCounts]]:
     """Yield the number and the counters of each port. Raises MalformedReplyError if a length is invalid."""
     for head in record_heads(body, _STATS, "ofp_port_stats"):
-        stats = parser.OFPPortStats.parser(head, 0)
-        if stats.port_no <= ofp.OFPP_MAX:
-            counts = (
-                stats.rx_packets,
-                stats.tx_packets,
-                stats.rx_bytes,
-                stats.tx_bytes,
-                stats.rx_dropped,
-                stats.tx_dropped,
-                stats.rx_errors,
-                stats.tx_errors,
-            )
-            yield stats.port_no, PortCounts(*[0 if count == _UNKNOWN else count for count in counts])
+        _length, number, _seconds, _nanoseconds, *counts = _STATS.unpack(head)
+        if number <= ofp.OFPP_MAX:
+            yield number, PortCounts(*[0 if count == _UNKNOWN else count for count in counts])

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.telemetry import metric_families
-from vswitchctl.diagnostics.telemetry.counts import Counts, Tenants
+from vswitchctl.diagnostics.telemetry.counts import Counts
 from vswitchctl.diagnostics.telemetry.feature_hooks import Increment, MetricsHooks
 from vswitchctl.model.document.nat import (
     COLLISION_RULE,
@@ -74,7 +74,7 @@ def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
                     yield RouterCounts(name, declared.tenant, router, kind, *sums[flow_cookie, kind])
 
 
-def _count_translations(intent: Intent, _tenants: Tenants, counts: Counts) -> Iterator[Increment]:
+def _count_translations(intent: Intent, counts: Counts) -> Iterator[Increment]:
     for router in sum_by_router(intent, counts):
         labels = router.topology, router.tenant, router.router
         if router.kind == DROPPED:
@@ -84,8 +84,4 @@ def _count_translations(intent: Intent, _tenants: Tenants, counts: Counts) -> It
             yield metric_families.NAT_BYTES, (*labels, router.kind), router.octets
 
 
-HOOKS = MetricsHooks(
-    counters=(metric_families.NAT_PACKETS, metric_families.NAT_BYTES, metric_families.NAT_DROPS),
-    counted_tables=NAT_TABLES,
-    count=_count_translations,
-)
+HOOKS = MetricsHooks(counted_tables=NAT_TABLES, count=_count_translations)

@@ -39,7 +39,8 @@ class TopView(OnHost):
     tx_packets: int = 0
     tx_bytes: int = 0
     dropped: int = Field(
-        0, description="The number of packets that the port dropped or that the ACL rule denied."
+        0,
+        description="The number of packets that the port, a rate limit or the ACL rule dropped.",
     )
     rx_packets_per_second: float = 0.0
     rx_bytes_per_second: float = 0.0

@@ -8,14 +8,17 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.call_counts import calls
-from tests.support.samples.many_vms import FEW, MANY, stored
+from tests.support.samples.many_vms import FEW, MANY, mac, stored
+from tests.support.simulation.compiled import compiled_with_ports
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.compiler.compile import Compiler, compile_topology, with_placeholder_ofports
 from vswitchctl.intent.reports.runtime_state import RuntimeState
-from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.flow import table_id
+from vswitchctl.model.state.domains import ObservedDomains, Vif, VifKey, VmFacts
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlink, ObservedOvs, OvsState
 from vswitchctl.pipeline.app import load_apps
+from vswitchctl.pipeline.tables import OUTSIDE_TABLES
 from vswitchctl.reconcile.host_state import HostState
 from vswitchctl.reconcile.snapshot import PREDICTED_TOPOLOGIES
 from vswitchctl.vms.migration.state_machine import expected_moves
@@ -67,6 +70,21 @@ def test_the_flows_change_only_when_the_source_host_has_reported_the_move(name):
     assert host.compile() == before
     assert host.compile(MOVE) == after
     assert host.compile() == before, "the migration has failed, and the VM has resumed on its source host"
+
+
+@pytest.mark.parametrize("name", ["hv0", "hv1"], ids=["destination", "source"])
+def test_a_switch_over_changes_no_port_or_flow_whose_counters_must_be_read_first(name):
+    site = stored("nat", FEW)
+    nic = VifKey(site.topology.nodes["vm1"].domain, mac(1))
+    facts = Facts(host=name, system_datapath=True, vms=VmFacts({nic: Vif("vnet0", ours=True)}))
+
+    def counted(*moves):
+        desired = compiled_with_ports(RuntimeState()(site, moves, frozenset()), facts)
+        flows = desired.flows[name.replace("hv", "br")].whole
+        return desired.ovs.ports, {key: flows[key] for key in flows if table_id(key) in OUTSIDE_TABLES}
+
+    assert counted() == counted(MOVE)
+    assert all(counted())
 
 
 @pytest.mark.parametrize("earlier", [(), (Move("hv3", "t", "vm1", 2, "hv1", "br1"),)], ids=["first", "third"])

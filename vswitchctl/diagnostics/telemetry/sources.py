@@ -1,0 +1,52 @@
+"""Find the ports, flows and meters that count the traffic of each interface."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.telemetry.counts import limits
+from vswitchctl.model.document.vlan_interfaces import carrier_of
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.counters import CounterKey
+from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
+from vswitchctl.reconcile.passes import Pass
+
+
+class Source(NamedTuple):
+    """A counter of the switch, with the labels of its interface and the ID of the tenant."""
+
+    kind: Literal["port", "outside", "limit"]
+    direction: str
+    labels: tuple[str, ...]
+    tenant_id: str
+
+
+def find_sources(done: Pass) -> dict[CounterKey, Source]:
+    """Return the counters that a pass has left. A VLAN interface counts as its NIC, whose port sees it."""
+    names = HostNames(done.intent, {}, {}, {})
+
+    def identify(topology_name: str, end: str) -> tuple[tuple[str, ...], str]:
+        stored = done.intent[topology_name]
+        topology = stored.topology
+        node, name = split_end(carrier_of(end) if end in names.vlans else end)
+        interface = topology.interface(f"{node}:{name}")
+        network = interface.network if interface else ""
+        holder = topology.networks.get(network) or topology.nodes.get(node)
+        tenant = getattr(holder, "tenant", "")
+        return (topology_name, tenant, node, name, network), stored.tenant_ids.get(tenant, "")
+
+    sources: dict[CounterKey, Source] = {}
+    for port, spec in done.desired.ovs.ports.items():
+        link = names.links.get(spec.owner)
+        for end in link.ends if link else ():
+            if split_end(end).interface:
+                identity = identify(spec.owner.topology, end)
+                if spec.type != "patch":
+                    sources[port.name] = Source("port", "", *identity)
+                for direction, rule in OUTSIDE_RULES.items():
+                    sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
+    for meter, topology, end, direction in limits(done.desired.meter_owners):
+        if topology in done.intent:
+            sources[meter] = Source("limit", direction, *identify(topology, end))
+    return sources
