@@ -121,7 +121,7 @@ def test_dhcp_can_be_traced_for_a_vm_without_an_address(lab):
         until(lambda: fault in trace("client"), "other traces report the fault")
         for port in ("67", "547"):
             sentence = trace("--udp", port)
-            assert "DHCP and DNS service" in sentence and sentence.endswith("the reply comes back")
+            assert "DHCP and DNS service" in sentence and sentence.endswith("would carry a reply")
 
     assert lab.in_vm("ip address flush eth0 scope global")
     check_dhcp("has not obtained its DHCP lease")

@@ -136,7 +136,7 @@ def test_a_trace_follows_a_packet_to_other_hosts(healed: Lab, tmp_path: Path) ->
     with applied(healed, guarded, tmp_path):
         web, other = (trace(healed, "hv1", "red-1", "red-2", "--tcp", port) for port in ("80", "81"))
         assert "acl web rule 1" in web["sentence"]
-        assert "the reply comes back" in web["sentence"]
+        assert "would carry a reply" in web["sentence"]
         assert "no inbound rule allows the packet" in other["sentence"]
         decided = other["forth"]["hops"][other["forth"]["decided"]]
         assert (decided["bridge"], decided["table"]) == ("br-2", "acl_to")

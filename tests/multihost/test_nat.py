@@ -169,7 +169,7 @@ def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses
                 run(*lab.inside(node, "ping", "-c1", "-i0.3", "-w30", f"198.51.100.{number}"))
         assert json.loads(lab.run("hv1", "vswitchctl", "verify", "nat-site", "--json"))["differences"] == []
         for node in ("red-1", "red-3"):
-            assert "the reply comes back" in lab.run("hv1", "vswitchctl", "trace", node, "198.51.100.62")
+            assert "would carry a reply" in lab.run("hv1", "vswitchctl", "trace", node, "198.51.100.62")
     finally:
         lab.apply(lab.file.read_text())
 

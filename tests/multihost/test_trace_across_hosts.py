@@ -132,7 +132,7 @@ def test_an_uplink_without_carrier_stops_the_trace_in_both_directions(site):
         for pair in (("web-1", "db-3"), ("db-3", "web-1")):
             view = json.loads(fails_quickly(site, "hv1", "trace", *pair, "--json", code=2).stdout)
             assert (view["forth"]["fault"]["kind"], view["forth"]["fault"]["host"]) == ("uplink", "hv3")
-            assert "reaches" not in view["sentence"] and view["forth"]["reached"] == []
+            assert "delivers" not in view["sentence"] and view["forth"]["reached"] == []
             assert [stage["kind"] for stage in view["forth"]["stages"][-2:]] == ["vlan", "fault"]
             assert {hop["bridge"] for hop in view["forth"]["hops"]} == {f"br-hv{pair[0][-1]}"}
         view = json.loads(fails_quickly(site, "hv1", "verify", "site", "--json").stdout)

@@ -110,7 +110,7 @@ def test_a_packet_to_a_nat_address_and_its_reply_arrive(
     source_translations = [] if is_outside else [("hv3", seen)]
     assert translations(view) == [*source_translations, last_translation]
     assert view["forth"]["reached"] == [f"{receiver}:eth0"]
-    assert view["sentence"].endswith("the reply comes back")
+    assert view["sentence"].endswith("would carry a reply")
     assert not any("echo request" in stage["text"] for stage in view["forth"]["stages"])
 
 
@@ -145,7 +145,10 @@ def test_a_frame_from_the_lan_enters_at_the_host_of_its_destination(site):
     site.site.machine("printer", 102, "10.2.0.200/24")
     until(lambda: site.site.pings("printer", "10.2.0.11"), "the machine on the LAN reaches the guest")
     output = site.run("hv1", "vswitchctl", "trace", "rack-br-hv2", "guest", "--packet", "ip_src=10.2.0.200")
-    assert "rack-br-hv1 reaches guest:eth0; the reply comes back" in output
+    assert (
+        "the network delivers the packet from rack-br-hv1 to the port of guest:eth0, and would carry a reply"
+        in output
+    )
 
 
 def test_the_holder_of_a_virtual_mac_on_another_host_is_unknown(site):

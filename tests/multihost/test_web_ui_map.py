@@ -62,7 +62,9 @@ def test_hosts_are_drawn_with_their_nodes(page: Page) -> None:
 def test_the_path_is_marked_up_to_the_rule_that_drops(page: Page, lab: Lab) -> None:
     wait_for_direct_tunnel(lab)
     show(page, f"path?from={NAME}/red-1&to={NAME}/red-3")
-    expect(page.locator(".verdict")).to_contain_text("red-1:eth0 reaches red-3:eth0")
+    expect(page.locator(".verdict")).to_contain_text(
+        "the network delivers the packet from red-1:eth0 to the port of red-3:eth0"
+    )
     assert drawn(page, ".path") == {"red-1", "br-1", "fabric", "br-3", "red-3"}
     show_path(page, "red-1", "red-2")
     expect(page.locator(".verdict.bad")).to_contain_text("quiet rule 1 (site.yaml:99)")

@@ -182,7 +182,10 @@ def test_a_trace_follows_a_balancer_and_admits_what_it_cannot_follow(stack: Stac
     request = {"to": "10.0.0.9", "packet": f"dl_dst={mac(8)}", "protocol": "tcp", "port": 80}
     assert "from the address 10.0.0.2 instead of 10.0.0.9" in trace(stack, **request)["sentence"]
     stack.ofctl("add-flow", "s0", "tcp,in_port=2,actions=mod_nw_src:10.0.0.9,1")
-    assert trace(stack, **request)["sentence"] == "h0:eth0 reaches h1:eth0; the reply comes back"
+    assert (
+        trace(stack, **request)["sentence"]
+        == "the network delivers the packet from h0:eth0 to the port of h1:eth0, and would carry a reply"
+    )
     assert "ARP request of h0:eth0 for 10.0.0.9 may be lost" in trace(stack, to="10.0.0.9")["sentence"]
     run("ip", "-n", "h0", "neigh", "add", "10.0.0.9", "lladdr", mac(8), "dev", "eth0", "nud", "stale")
     assert f"dl_dst={mac(8)}" in trace(stack, to="10.0.0.9")["forth"]["packet"]

@@ -178,7 +178,10 @@ def test_a_trace_names_the_faulty_line(
         start(client, tmp_path, version)
         run("ip", "-n", "h0", "neigh", "flush", "all")
         healthy = stack.cli("trace", "h0", "h1", code=1)
-        assert "last time: h0:eth0 reaches h1:eth0; the reply comes back" in healthy
+        assert (
+            "last time: the network delivers the packet from h0:eth0 to the port of "
+            "h1:eth0, and would carry a reply"
+        ) in healthy
         assert healthy.count(line("flood")) == 4
         assert "hint" not in healthy
         for port, words in (IN_FLOWS | (AFTER_OPENFLOW_10 if version != "OpenFlow10" else {})).items():

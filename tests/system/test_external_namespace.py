@@ -192,7 +192,7 @@ def test_a_namespace_that_its_program_has_left_is_a_fault(stack: Stack, file: Pa
         run("ip", "netns", "attach", "box", str(pid))
         stack.apply(file)
         assert gone not in said(stack, "status")
-        assert "the reply comes back" in said(stack, *trace)
+        assert "would carry a reply" in said(stack, *trace)
     until(lambda: gone in said(stack, "status"), "status reports the namespace")
     assert gone in said(stack, *trace)
     restart(stack, "joined")
@@ -212,7 +212,7 @@ def test_a_namespace_that_never_had_a_program_is_healthy(stack: Stack, file: Pat
         restart(stack, "joined")
         stack.call("status")
     assert "external namespace" not in said(stack, "status") + said(stack, "doctor")
-    assert "the reply comes back" in said(stack, "trace", "client", "box", "--tcp", "80")
+    assert "would carry a reply" in said(stack, "trace", "client", "box", "--tcp", "80")
 
 
 OTHER = """

@@ -60,9 +60,8 @@ def test_clients_follow_an_address_that_is_announced(pair: Stack, version: int) 
                 reaches_soon(client, address)
                 said = traced(pair, client, address)["sentence"]
                 assert said == (
-                    f"the packet from {client}:eth0 reaches endpoint {holder}:eth0, and that endpoint "
-                    f"currently has virtual IP {address}; the reply "
-                    "comes back"
+                    f"the network delivers the packet from {client}:eth0 to the port of {holder}:eth0, which "
+                    f"currently has virtual IP {address}, and would carry a reply"
                 )
     assert not pings("far", address, SILENCE)
 
@@ -114,7 +113,7 @@ def test_a_virtual_mac_moves_with_its_address(pair: Stack) -> None:
             for client in CLIENTS:
                 reaches_soon(client, VRRP)
             assert (
-                f"reaches endpoint {holder}:eth0, and that endpoint currently has virtual IP {VRRP}"
+                f"to the port of {holder}:eth0, which currently has virtual IP {VRRP}"
                 in traced(pair, "far", VRRP)["sentence"]
             )
 
@@ -150,10 +149,7 @@ def test_only_an_allowed_interface_takes_it_over(stack: Stack, tmp_path: Path, v
             with holding("other", address):
                 for client in CLIENTS:
                     said = traced(stack, client, address)["sentence"]
-                    assert (
-                        f"reaches endpoint lb1:eth0, and that endpoint currently has virtual IP {address}"
-                        in said
-                    )
+                    assert f"to the port of lb1:eth0, which currently has virtual IP {address}" in said
                     assert pings(client, address)
 
 
@@ -214,7 +210,10 @@ def test_a_route_follows_its_next_hop(stack: Stack, tmp_path: Path) -> None:
                     lambda: traced(stack, "far", "10.9.0.1")["forth"]["fault"] is None, "the next hop replies"
                 )
                 said = traced(stack, "far", "10.9.0.1")["sentence"]
-                assert said == f"far:eth0 reaches 10.9.0.1 through {holder}:eth0"
+                assert said == (
+                    f"the network delivers the packet from far:eth0 to the port of {holder}:eth0, and "
+                    "would carry a reply if 10.9.0.1 answers"
+                )
                 assert (
                     f"{holder}:eth0"
                     in traced(stack, "far", f"{holder}:eth0", packet="ip_dst=10.9.0.1")["sentence"]

@@ -350,7 +350,10 @@ def test_the_client_builds_a_ring_and_reads_it_back(shared: Stack) -> None:
     with Client(socket=shared.run_dir / "api.sock") as client:
         assert client.plan(ring).changes
         name = client.apply(ring).topology
-        assert "h1:eth0 reaches h2:eth0" in client.trace("h1", "h2", protocol="tcp", port=80).sentence
+        assert (
+            "the network delivers the packet from h1:eth0 to the port of h2:eth0"
+            in client.trace("h1", "h2", protocol="tcp", port=80).sentence
+        )
         assert client.verify(name).holds
         assert len(client.flows(bridge="s1", has=["dl_dst"], sort="packets", limit=3)) == 3
         links = [(link["status"], link["faults"]) for *_, link in client.graph(name).edges(data=True)]

@@ -108,17 +108,24 @@ def test_a_trace_shows_the_translation_and_its_line(translated: Stack) -> None:
         for word in ("floating:", "forwards:")
     )
     out = f"source 10.1.0.11 becomes 198.51.100.11 (line {floating})"
-    assert said(RED1, FAR) == f"{RED1}:eth0 reaches {FAR}, {out}"
+    assert said(RED1, FAR) == (
+        f"the network delivers the packet from {RED1}:eth0 to uplink wan-out, {out}, "
+        f"and would carry a reply if {FAR} answers"
+    )
     translating = translated.json("flows", "--table", "nat_out", "--entity", "routers/red", "--rule", "1")
     # The floating IP has one flow for FTP, one flow for TFTP, and one flow for all other packets.
     assert [(flow["rule"], flow["source"]) for flow in translating] == [(1, f"{FILE}:{floating}")] * 3
-    into = f"destination 198.51.100.20:8080 becomes 10.1.0.11:80 (line {forward}); the reply comes back"
+    into = f"destination 198.51.100.20:8080 becomes 10.1.0.11:80 (line {forward}), and would carry a reply"
     coming = ("--packet", f"ip_src={FAR}")
     assert (
-        said("wan-out", "198.51.100.20", "--tcp", "8080", *coming) == f"wan-out reaches {BLUE1}:eth0, {into}"
+        said("wan-out", "198.51.100.20", "--tcp", "8080", *coming)
+        == f"the network delivers the packet from wan-out to the port of {BLUE1}:eth0, {into}"
     )
-    assert said(RED1, "198.51.100.20", "--tcp", "8080") == f"{RED1}:eth0 reaches {BLUE1}:eth0, {out}, {into}"
-    assert said(RED2, "198.51.100.11").endswith("the reply comes back")
+    assert (
+        said(RED1, "198.51.100.20", "--tcp", "8080")
+        == f"the network delivers the packet from {RED1}:eth0 to the port of {BLUE1}:eth0, {out}, {into}"
+    )
+    assert said(RED2, "198.51.100.11").endswith("would carry a reply")
     unmatched = "has no NAT connection and no port forward that matches the packet"
     assert unmatched in said("wan-out", "198.51.100.20", "--tcp", "80", *coming, code=2)
 

@@ -65,7 +65,10 @@ def test_only_a_full_table_makes_a_dropped_ping_a_fault_of_the_nat(translated: S
     # The daemon reads the counters of all routers together, so it has seen blue's drops when it reports red.
     until(is_red_reported, "the full zone is reported")
     assert full_routers(translated) == {"routers/red"}
-    assert f"reaches {FAR}" in translated.json("trace", BLUE2, FAR, "--tcp", "80")["sentence"]
+    assert (
+        f"would carry a reply if {FAR} answers"
+        in translated.json("trace", BLUE2, FAR, "--tcp", "80")["sentence"]
+    )
 
     appctl(translated, "dpctl/ct-set-maxconns", "1")
     send(BLUE2, socket.IPPROTO_ICMP, echo_request(9))

@@ -119,7 +119,7 @@ def test_ping_and_trace_agree(applied: Stack) -> None:
 
     for address, size in ((FLOATING, 1400), (WIDE, 1500)):
         assert pings("isp", address, "-M", "do", "-s", str(size - 28))
-        assert trace(address, size).endswith("the reply comes back")
+        assert trace(address, size).endswith("would carry a reply")
     output = ping("isp", FLOATING, "-M", "do", "-s", "1373")
     assert f"From {FLOATING} " in output and "mtu = 1400" in output
     sentence = trace(FLOATING, 1401, code=2)

@@ -60,7 +60,7 @@ def test_the_limits_of_nat_without_ports_are_reported(translated: Stack, tmp_pat
 
     inbound = ("wan-out", NAT_ADDRESS, "--packet", f"ip_src={FAR}", "--sctp")
     assert "may leave the port unchanged" in trace(translated, *inbound, "3869")
-    assert "the reply comes back" in trace(translated, *inbound, "2905")
+    assert "would carry a reply" in trace(translated, *inbound, "2905")
     assert deliver("far", NAT_ADDRESS, BLUE1, socket.IPPROTO_SCTP, 3869) == (3869 if ignores_ports else 3868)
     assert deliver("far", NAT_ADDRESS, BLUE1 if ignores_ports else BLUE2, socket.IPPROTO_SCTP, 2905) == 2905
     assert ("takes the packet to 10.1.0.11" in trace(translated, *inbound, "2905")) == ignores_ports

@@ -38,7 +38,7 @@ __all__ = ["outer_lan"]
 def test_neighbours_hear_announcements_and_are_reached_directly(outer_lan: Stack, tmp_path: Path) -> None:
     check_announcements_and_direct_delivery(outer_lan, tmp_path)
     assert "the flows match the topology" in outer_lan.cli("verify", "outer")
-    assert outer_lan.json("trace", "inner", PUBLIC)["sentence"].endswith("the reply comes back")
+    assert outer_lan.json("trace", "inner", PUBLIC)["sentence"].endswith("would carry a reply")
     assert outer_lan.json("trace", "inner", DESK)["forth"]["unresolved"] == []
     unknown = outer_lan.json("trace", "inner", "198.51.100.77")["sentence"]
     assert "has not yet learned the MAC address of neighbour 198.51.100.77" in unknown

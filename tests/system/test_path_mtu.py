@@ -156,10 +156,18 @@ def test_a_trace_says_which_network_could_not_take_it(paths: Stack, version: int
     assert trace(9000, "store", BRANCH[version]).startswith(
         f"the packet is too large: router r route {version + 1} (paths"
     )
-    allowed = "allowed by acl alone rule 1 (paths.yaml:5); the reply comes back"
-    assert trace(1500, "store", "desk") == f"store:eth0 reaches desk:eth0, {allowed}"
-    assert trace(9000, "store", "mirror") == f"store:eth0 reaches mirror:eth0, {allowed}"
-    assert trace(0, "desk", "mirror") == "desk:eth0 reaches mirror:eth0; the reply comes back"
+    allowed = "allowed by acl alone rule 1 (paths.yaml:5), and would carry a reply"
+    assert (
+        trace(1500, "store", "desk")
+        == f"the network delivers the packet from store:eth0 to the port of desk:eth0, {allowed}"
+    )
+    assert (
+        trace(9000, "store", "mirror")
+        == f"the network delivers the packet from store:eth0 to the port of mirror:eth0, {allowed}"
+    )
+    assert trace(0, "desk", "mirror") == (
+        "the network delivers the packet from desk:eth0 to the port of mirror:eth0, and would carry a reply"
+    )
     assert trace(1501, "desk", "mirror").startswith(
         "error: endpoint desk:eth0 cannot send a packet of 1501 bytes"
     )

@@ -270,11 +270,11 @@ def test_the_commands_know_these_machines(site: Stack) -> None:
         forth = site.json("trace", "web1", address)["forth"]
         assert (forth["reached"], forth["unresolved"]) == (["rack"], [])
     assert site.json("trace", "web1", FREE[0])["forth"]["reached"] == ["free:eth0"]
-    assert site.json("trace", NAS[0], "web1", "--tcp", "80")["sentence"].endswith("the reply comes back")
+    assert site.json("trace", NAS[0], "web1", "--tcp", "80")["sentence"].endswith("would carry a reply")
     for address in ("10.2.0.77", "fd00:2::77"):
         sentence = site.json("trace", "web1", address, code=1)["sentence"]
         assert f"not yet learned the MAC address of neighbour {address}" in sentence
-        assert "the reply comes back" not in sentence
+        assert "would carry a reply" not in sentence
     assert "has not yet learned which endpoint" in site.cli("trace", "blue1", "10.2.0.77", code=1)
     assert "knows no interface" in site.cli("trace", "web1", "10.2.0.40", code=2)
     assert "the flows match the topology" in site.cli("verify", "open")
@@ -286,7 +286,7 @@ def test_the_commands_trace_a_guest_with_the_addresses_that_it_really_has(site: 
         for ends in (("web1", "free"), ("free", "web1")):
             view = site.json("trace", *ends, "--tcp", "80", "--ip", version)
             assert address in view["forth"]["packet"]
-            assert view["sentence"].endswith("the reply comes back")
+            assert view["sentence"].endswith("would carry a reply")
 
 
 @pytest.mark.parametrize(

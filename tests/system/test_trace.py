@@ -89,7 +89,8 @@ def test_the_verdict_names_the_rule_and_its_line(web_acl: tuple[Stack, Path]) ->
     assert hop["source"] == acls["closed"]
     found = traced(stack, "client", "web", protocol="tcp", port=8050)
     assert found["sentence"] == (
-        f"client:eth0 reaches web:eth0, allowed by acl web rule 3 ({acls['web']}); the reply comes back"
+        "the network delivers the packet from client:eth0 to the port of web:eth0, "
+        f"allowed by acl web rule 3 ({acls['web']}), and would carry a reply"
     )
     said = stack.call("trace", "other", "web", "--tcp", "80", "--verbose")
     assert said.returncode == 2
@@ -168,7 +169,10 @@ def test_rules_that_reject_across_bridges(stack: Stack, tmp_path: Path) -> None:
         bridges = {hop["bridge"] for hop in found["forth"]["hops"]}
         assert bridges == ({"br-a"} if port == 25 else {"br-a", "br-b"})
     assert sentences == {
-        80: "client:eth0 reaches web:eth0, allowed by acl web rule 1",
+        80: (
+            "the network delivers the packet from client:eth0 to the port of web:eth0, "
+            "allowed by acl web rule 1"
+        ),
         81: "rejected by acl web rule 2",
         25: "rejected by acl client rule 2",
     }

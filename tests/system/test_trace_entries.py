@@ -65,9 +65,9 @@ def test_packets_from_an_uplink_are_traced_as_they_go(edge: tuple[Stack, Path]) 
     found = traced(stack, "wan", "web", protocol="tcp", port=81, packet=FROM_SITE)
     assert found["sentence"] == f"blocked by acl web rule 2 ({file}:17)"
     found = traced(stack, "wan", "web", protocol="tcp", port=80, packet=FROM_SITE)
-    assert (
-        found["sentence"]
-        == f"wan reaches web:eth0, allowed by acl web rule 1 ({file}:13); the reply comes back"
+    assert found["sentence"] == (
+        "the network delivers the packet from wan to the port of web:eth0, allowed "
+        f"by acl web rule 1 ({file}:13), and would carry a reply"
     )
     assert not pings("site", WEB, SILENCE) and not traced(stack, "wan", "web", packet=FROM_SITE)["delivered"]
     assert pings("site", "10.1.0.12") and traced(stack, "wan", "far", packet=FROM_SITE)["delivered"]
@@ -89,7 +89,7 @@ def test_without_to_the_headers_decide(edge: tuple[Stack, Path]) -> None:
     found = headers(stack, "far", f"tcp,ip_dst={WEB},tcp_dst=81")
     assert found["sentence"] == f"blocked by acl web rule 2 ({file}:17)"
     flooded = headers(stack, "far", "dl_type=0x88b5,dl_dst=ff:ff:ff:ff:ff:ff")
-    assert flooded["sentence"] == "far:eth0 reaches wan, web:eth0" or "wan" in str(flooded["sentence"])
+    assert flooded["sentence"] == "the network delivers the packet from far:eth0 to uplink wan"
     assert set(flooded["forth"]["reached"]) >= {"wan"}  # type: ignore[index]
     tagged = headers(stack, "wan", f"tcp,ip_src={SITE},ip_dst={WEB},tcp_dst=80,dl_vlan=7")
     line = EDGE.splitlines().index("  - {ends: [wan, br-e]}") + 1

@@ -164,7 +164,7 @@ def test_the_host_reaches_its_own_forwards(applied: Stack, tmp_path: Path, has_p
         assert f"nw_src={sender}," in view["forth"]["packet"]
         assert view["source"] == "edge-exit"
     text = applied.cli("trace", "host", HOST4, "--tcp", "8080")
-    assert "the host reaches" in text and "edge-exit" not in text, text
+    assert "the packet from the host to" in text and "edge-exit" not in text, text
     if has_port:
         assert trace_inward(applied, "t/host:host0", HOST4, 8080)["delivered"], "the web UI sends this name"
         assert trace_inward(applied, "host", FAR4, 80)["forth"]["verdict"] == "unknown"

@@ -60,7 +60,7 @@ def test_traces_follow_the_packets_of_a_lan(stack: Stack, tmp_path: Path) -> Non
         with server("web1", 80), server("far", 80):
             for address in (FAR, "198.51.100.99"):
                 assert ask("nas", address, 80) == "question"
-                assert "the reply comes back" in trace(NAS, address)
+                assert "would carry a reply" in trace(NAS, address)
             rows = stack.json("show", "addresses", "office")
             assert [row["holder"] for row in rows if row["address"] == NAS] == ["rack"]
             assert "which is not connected now" in trace("web1", "10.2.0.41", code=2)
@@ -123,10 +123,10 @@ def test_a_trace_enters_a_trunk_in_the_vlan_of_its_sender_or_asks(stack: Stack, 
         stack.apply(file)
         announce("web1", "10.1.0.100", "02:00:00:00:01:11")
         assert "source 10.1.0.50 becomes 198.51.100.10" in trace("10.1.0.50", FAR)
-        assert "reaches web1:eth0" in trace(NAS, "198.51.100.99")
+        assert "to the port of web1:eth0" in trace(NAS, "198.51.100.99")
         assert "network wan" in trace("198.51.100.50", "web1")
         assert "from network wan to network web" in trace("outside", "2001:db8:1::11")
-        assert "reaches endpoint web1:eth0" in trace(NAS, "198.51.100.98")
+        assert "to the port of web1:eth0" in trace(NAS, "198.51.100.98")
         assert f"each contain {NAS}" in trace(NAS, FAR)
         assert "11 (back), 12 (office)" in trace("rack", FAR, "--packet", f"ip_src={NAS}")
         assert f"source {NAS} becomes" in trace("rack", FAR, "--packet", f"ip_src={NAS},dl_vlan=12")

@@ -112,7 +112,10 @@ def test_a_packet_reaches_an_address_that_only_the_namespace_knows(stack: Stack,
     for address, place in added.items():
         with changed("h2", f"ip address add {address}{place}", f"ip address del {address}{place}"):
             until_pinged("h1", address, "the namespace answers")
-            assert "h1:eth0 reaches h2:eth0; the reply comes back" in stack.cli("trace", "h1", address)
+            assert (
+                "the network delivers the packet from h1:eth0 to the port of h2:eth0, and would carry a reply"
+                in stack.cli("trace", "h1", address)
+            )
         assert f"goes to h2:eth0 instead of {address}" in stack.cli("trace", "h1", address, code=2)
         assert not pings("h1", address, "-W0.2")
 

@@ -112,7 +112,7 @@ def test_a_routed_packet_passes_both_acls(office: Stack) -> None:
         ("link", "the packet crosses the link from bridge br-a to bridge br-b (VLAN 20)"),
         ("inbound ACL", f"allowed by rule 1 of ACL db {line_of('5432')} on db1:eth0"),
         ("destination", "db1:eth0 in network db on bridge br-b receives the packet"),
-        ("reply", "the reply reaches web1:eth0"),
+        ("reply", "a reply would reach web1:eth0"),
     ]
 
 
@@ -145,7 +145,7 @@ def test_the_output_stops_at_the_stage_that_drops(
     ("arguments", "labels", "last"),
     [
         ("web2 web1 --ip 6", "rate limit, outbound ACL, link, inbound ACL, destination, reply", "web2:eth0"),
-        ("web1 203.0.113.5", "outbound ACL, router, NAT, VLAN, destination", "outside the topology"),
+        ("web1 203.0.113.5", "outbound ACL, router, NAT, VLAN, destination, reply", "web1:eth0"),
         (
             "web1 10.1.0.1",
             "outbound ACL, router, inbound ACL, destination",

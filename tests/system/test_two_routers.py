@@ -106,7 +106,7 @@ def test_the_way_through_an_exit_host_is_followed(stack, connect) -> None:
     assert isolation(view) == "declared"
     assert view["assertions"][0]["status"] == "holds"
     assert "rule 1" in stack.json("trace", "a", FLOATING, "--tcp", "22", code=2)["sentence"]
-    assert "reaches b:eth0" in stack.json("trace", "a", FLOATING, "--tcp", "23")["sentence"]
+    assert "to the port of b:eth0" in stack.json("trace", "a", FLOATING, "--tcp", "23")["sentence"]
 
     # Only the packets that come back from the host have the MAC address of an outside system.
     stack.ofctl("add-flow", "br0", f"priority=65001,icmp,dl_src={OUTSIDE_MAC},nw_dst={FLOATING},actions=drop")

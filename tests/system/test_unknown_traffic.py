@@ -80,7 +80,10 @@ def test_traffic_that_an_endpoint_forwards_is_undecided(stack: Stack, tmp_path: 
         assert f"reaches its next hop {next_hop}" in stack.cli("trace", source, target, code=1)
         assert "\nundecided" in history(source, target)
     until_pinged("a", "10.2.0.1", "the next hop replies at its other address")
-    assert "a:eth0 reaches r1:eth0; the reply comes back" in stack.cli("trace", "a", "10.2.0.1")
+    assert (
+        "the network delivers the packet from a:eth0 to the port of r1:eth0, and would carry a reply"
+        in stack.cli("trace", "a", "10.2.0.1")
+    )
     assert "\nundecided" in history("a", "10.2.0.1")
     until_pinged("alone", "10.9.0.254", "the DNS service replies")
     assert "\nundecided" in history("alone", "10.9.0.254")

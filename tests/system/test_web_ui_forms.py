@@ -212,7 +212,9 @@ def test_a_path_is_allowed_at_each_rule_that_blocks_it(open_office: OpenOffice) 
     allow = f'    - {{direction: in, {ssh}, from: {{interface: "app:eth0"}}, stateful: false}}\n'
     office.expect_export(("  postgres:\n", f"  postgres:\n{allow}"))
     office.wait_until_open("app", DATABASE, 22)
-    expect(page.locator(".verdict:not(.bad)")).to_contain_text("app:eth0 reaches db1:eth0")
+    expect(page.locator(".verdict:not(.bad)")).to_contain_text(
+        "the network delivers the packet from app:eth0 to the port of db1:eth0"
+    )
     expect(button(page, "Allow this traffic")).to_have_count(0)
 
 

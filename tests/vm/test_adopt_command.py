@@ -157,7 +157,7 @@ def assert_forward_works_inside(host, guest):
     assert "inside" in guest.run(f"(echo inside; sleep {scaled(2)}) | timeout 20 nc {HOST} 7007")[1]
     for source in ("late", "host"):
         said = host.stack.cli("trace", source, HOST, "--tcp", "7007")
-        assert "reaches late" in said and "the reply comes back" in said, said
+        assert "to the port of late" in said and "would carry a reply" in said, said
 
 
 def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
@@ -182,7 +182,7 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
         with connect(client, HOST, 7007, scaled(10)) as connection:
             assert_echoes(connection, "forwarded")
     assert_forward_works_inside(host, guest)
-    assert "reaches late" in stack.cli("trace", HOST, HOST, "--tcp", "7007")
+    assert "to the port of late" in stack.cli("trace", HOST, HOST, "--tcp", "7007")
     host.run("nft", "flush", "ruleset")
     assert_forward_works_inside(host, guest)
     assert not stack.get("/status")["problems"]

@@ -24,7 +24,7 @@ def test_a_vm_keeps_the_address_of_another_server(host: Hypervisor, stack: Hyper
     console = host.boot("pc")
     ping = ("ip", "netns", "exec", "desk", "ping", "-c1", "-W1", ADDRESS)
     until(lambda: host.succeeds(*ping), "the router finds the VM")
-    assert "the reply comes back" in stack.cli("trace", "desk", "web/pc")
+    assert "would carry a reply" in stack.cli("trace", "desk", "web/pc")
     assert ADDRESS in stack.cli("macs", "--kind", "declared")
     assert "All is well" in stack.cli("status")
     assert console.succeeds("ip -4 address flush dev eth0")

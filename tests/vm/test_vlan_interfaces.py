@@ -86,7 +86,10 @@ def test_each_vlan_of_a_nic_is_an_endpoint(host: Hypervisor, stack: HypervisorSt
     assert not guest.succeeds(f"ping -c1 -W2 -I 10.{SECOND}.0.77 10.{SECOND}.0.2")
 
     said = stack.cli("trace", f"c{SECOND}", f"fw:{MAC}.{SECOND}")
-    assert f"c{SECOND}:eth0 reaches fw:{MAC}.{SECOND}; the reply comes back" in said
+    assert (
+        f"the network delivers the packet from c{SECOND}:eth0 to the port of "
+        f"fw:{MAC}.{SECOND}, and would carry a reply"
+    ) in said
 
     host.virsh("destroy", "fw")
     until(lambda: len(stack.vsctl("list-ports", "br-a").split()) == 3, "only the namespaces have ports")

@@ -103,7 +103,7 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         show(page, "node/local/vm1")
         expect(rows(page, "Interfaces").get_by_role("link").first).to_have_text("vm1")
         show_path(page, "host", "vm1")
-        expect(page.locator(".verdict")).to_contain_text("reaches vm1")
+        expect(page.locator(".verdict")).to_contain_text("to the port of vm1")
         expect(page.locator(".verdict")).not_to_contain_text(MAC)
 
         show(page, "routers/nat")
@@ -114,7 +114,7 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         change_with_form(page, "Change the forward of tcp port 8080", {offer: True})
         until(fetch_from_lan, "the forward leads to the VM")
         show_path(page, "host", "192.0.2.20", protocol="tcp", port=8080)
-        expect(page.locator(".verdict")).to_contain_text("reaches vm1")
+        expect(page.locator(".verdict")).to_contain_text("to the port of vm1")
 
         show(page, "networks")
         before = stack.cli("export", "local")

@@ -47,7 +47,7 @@ def print_stages(view: TraceView) -> None:
         if any(hop.table.isdecimal() for hop in view.back.hops):  # A controller need not be symmetric.
             lines += [_line("reply", stage.text) for stage in view.back.stages if stage.kind == "switch"]
         sender = "the host" if view.from_host else view.source
-        lines.append(_line("reply", f"the reply reaches {sender}{translations}"))
+        lines.append(_line("reply", f"a reply would reach {sender}{translations}"))
     elif view.back is not None:
         title = "The reply may arrive:" if view.back.verdict == "unknown" else "The reply does not arrive:"
         lines += ["", title, *map(_stage_line, view.back.stages), *_path_lines(view.back)]

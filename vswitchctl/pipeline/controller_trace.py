@@ -9,16 +9,12 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, field
 
-from vswitchctl.pipeline.datapath_text import HEADERS
+from vswitchctl.pipeline.datapath_actions import TAG_FIELDS, execute
 from vswitchctl.pipeline.field_text import parse_pairs
-from vswitchctl.pipeline.flow_descriptions import split_actions
 from vswitchctl.pipeline.trace_text import RULE, TraceStep, headers, step_of, text_after
-from vswitchctl.runtime.differences import only_keys, without_keys
+from vswitchctl.runtime.differences import only_keys
 
-_TAG = ("dl_vlan", "dl_vlan_pcp")
 _HASH_MASK = re.compile(r"^Megaflow: .*dp_hash=\w+/(\w+)", re.MULTILINE)
-_PUSH_VLAN = re.compile(r"push_vlan\((?:tpid=\w+,)?vid=(\d+),pcp=(\d)\)")
-_SET = re.compile(r"set\((\w+)\((.*)\)\)")
 _WITHOUT_EFFECT = re.compile(r"drop|meter\(|set\(skb_|.*\bsFlow\(")
 _INVALID_TTL = "controller(reason=2,"
 """`dec_ttl` discards a packet with OFPR_INVALID_TTL, which a controller gets only if it has asked for it."""
@@ -74,7 +70,7 @@ def parse_handling(bridge: str, text: str, packet_out: TraceStep | None = None) 
         handling.drop_reason = "the controller has blocked the input port"
     flow = text_after("Flow: ", text) or ""
     actions = text_after("Datapath actions: ", text) or "?"
-    _execute(handling, actions, headers(flow) | only_keys(parse_pairs(flow), _TAG))
+    _execute(handling, actions, headers(flow) | only_keys(parse_pairs(flow), TAG_FIELDS))
     return handling
 
 
@@ -100,41 +96,14 @@ def _parse_lookups(bridge: str, text: str, packet_out: TraceStep | None) -> list
     return steps
 
 
-def _execute(handling: Handling, actions: str, fields: dict[str, str]) -> None:
-    for action in split_actions(actions):
+def _execute(handling: Handling, actions: str, entering: dict[str, str]) -> None:
+    for action, fields in execute(actions, entering):
         if action.isdecimal():
             handling.copies.append((int(action), fields))
-        elif action.startswith("clone("):
-            _execute(handling, action.removeprefix("clone(").removesuffix(")"), fields)
         elif _INVALID_TTL in action:
             handling.drop_reason = "the TTL of the packet runs out"
         elif action.startswith(("userspace(", "sample(")) and "controller(" in action:
             handling.to_controller = fields
-        elif rewritten := _rewrite(action, fields):
-            fields = rewritten
         elif not _WITHOUT_EFFECT.match(action):
             handling.unknown = action
             return
-
-
-def _rewrite(action: str, fields: dict[str, str]) -> dict[str, str] | None:
-    """Return the headers after an action, or None unless it is a known change of headers."""
-    if action == "pop_vlan":
-        return without_keys(fields, _TAG)
-    tag = _PUSH_VLAN.fullmatch(action)
-    if tag and "dl_vlan" not in fields:
-        return fields | dict(zip(_TAG, tag.groups(), strict=True))
-    assignment = _SET.fullmatch(action)
-    if assignment is None:
-        return None
-    changed = dict(fields)
-    for part, text in parse_pairs(assignment[2]).items():
-        value, _, mask = text.partition("/")
-        names = fields.keys() & HEADERS.get((assignment[1], part), ())
-        if part in ("tos", "tclass") and mask == "0xfc":
-            changed["nw_tos"] = str(int(value, 0) & 0xFC)
-        elif names and not mask:
-            changed[names.pop()] = value
-        else:
-            return None
-    return changed

@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from vswitchctl.pipeline.flow_descriptions import split_actions
+
 # A flow is one line, which looks like this shortened and wrapped example:
 #   ufid:5c1e..., recirc_id(0),in_port(2),ipv4(src=10.0.0.0/255.0.0.0), packets:37, bytes:3626, used:0.5s,
 #   dp:ovs, actions:ct(zone=5),recirc(0x1)
@@ -85,6 +87,7 @@ HEADERS = {
     ("icmp", "code"): ("icmp_code", "icmpv6_code"),
     ("icmpv6", "type"): ("icmp_type", "icmpv6_type"),
     ("icmpv6", "code"): ("icmp_code", "icmpv6_code"),
+    ("nd", "target"): ("nd_target",),
 }
 """Translates datapath field names to `ofproto/trace` names, such as ('eth', 'src') to dl_src."""
 
@@ -141,31 +144,16 @@ def parse_flows(lines: Iterable[str]) -> Iterator[Megaflow]:
 
 
 def _drops_packet(actions: str) -> bool:
-    for action in _split_actions(actions):
+    for action in split_actions(actions):
         length_check = _LENGTH_CHECK.fullmatch(action)
         if length_check:
             # The last argument, le(...), has the actions for packets that are not too long.
-            *_, short_branch = _split_actions(length_check["arguments"])
+            *_, short_branch = split_actions(length_check["arguments"])
             if not _drops_packet(short_branch.removeprefix("le(").removesuffix(")")):
                 return False
         elif not _NON_FORWARDING_ACTION.fullmatch(action):
             return False
     return True
-
-
-def _split_actions(actions: str) -> Iterator[str]:
-    """Split a list of actions at the commas outside of brackets."""
-    depth = 0
-    begin = 0
-    for index, character in enumerate(actions):
-        if character in "({":
-            depth += 1
-        elif character in ")}":
-            depth -= 1
-        elif character == "," and depth == 0:
-            yield actions[begin:index]
-            begin = index + 1
-    yield actions[begin:]
 
 
 def wildcarded(key: str) -> frozenset[str]:
@@ -225,7 +213,18 @@ def parse_sizes(text: str) -> dict[str, int]:
 
 def parse_ports(text: str) -> Ports:
     """Parse the datapath ports from the output of `dpif/show`."""
-    ports: dict[tuple[str, int], tuple[str, str, int]] = {}
+    return dict(_list_ports(text))
+
+
+def ports_by_bridge(text: str) -> dict[str, dict[int, int]]:
+    """Return the datapath's number for each OpenFlow port of each bridge in the output of `dpif/show`."""
+    bridges: dict[str, dict[int, int]] = {}
+    for (_, number), (bridge, _, port) in _list_ports(text):
+        bridges.setdefault(bridge, {})[port] = number
+    return bridges
+
+
+def _list_ports(text: str) -> Iterator[tuple[tuple[str, int], tuple[str, str, int]]]:
     datapath = ""
     bridge = ""
     for line in text.splitlines():
@@ -238,5 +237,4 @@ def parse_ports(text: str) -> Ports:
             bridge = bridge_line["name"]
         elif datapath and bridge and port_line:
             device, ofport, datapath_port = port_line.groups()
-            ports[datapath, int(datapath_port)] = bridge, device, int(ofport)
-    return ports
+            yield (datapath, int(datapath_port)), (bridge, device, int(ofport))

@@ -183,6 +183,7 @@ class Traced:
     commits: frozenset[int]
     measured: LengthCheck | None = None
     mirror_port: str = ""
+    datapath_actions: str = ""
 
 
 class _ForkPoint(NamedTuple):
@@ -449,6 +450,7 @@ def parse_trace(text: str) -> Traced:
         commits=frozenset(int(zone) for zone in _COMMIT.findall(datapath_actions)),
         measured=reader.measured,
         mirror_port=mirror[1] if mirror else "",
+        datapath_actions=datapath_actions,
     )
 
 

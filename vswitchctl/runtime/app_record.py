@@ -58,13 +58,17 @@ class Hang(NamedTuple):
 
 
 class PacketIn(NamedTuple):
-    """What became of a packet-in. `returns` has the line at which each of its handlers has returned."""
+    """What became of a packet-in. `returns` has the line at which each of its handlers has returned.
+
+    If it `is_forgotten`, later messages have displaced those that its handlers have sent.
+    """
 
     time: float
     frame: str
     sent: tuple[Message, ...]
     returns: Lines
     exception: AppException | None
+    is_forgotten: bool = False
 
 
 class AppState(NamedTuple):
@@ -73,3 +77,4 @@ class AppState(NamedTuple):
     exceptions: tuple[AppException, ...] = ()
     hangs: tuple[Hang, ...] = ()
     is_busy: bool = False
+    packet_ins_per_second: int = 0

@@ -25,7 +25,7 @@ def wait_for_recovery(page: Page) -> None:
 
 def test_a_pulled_cable_ends_the_path(page: Page, site: Lab) -> None:
     show_path(page, "web-1", "db-3")
-    expect(page.locator(".verdict:not(.bad)")).to_contain_text("web-1:eth0 reaches")
+    expect(page.locator(".verdict:not(.bad)")).to_contain_text("delivers the packet from web-1:eth0")
     site.ok("fail", "uplink", "hv3")
     try:
         verdict = page.locator(".verdict.bad")
@@ -37,7 +37,7 @@ def test_a_pulled_cable_ends_the_path(page: Page, site: Lab) -> None:
     finally:
         site.ok("heal")
     wait_for_recovery(page)
-    expect(page.locator(".verdict:not(.bad)")).to_contain_text("web-1:eth0 reaches")
+    expect(page.locator(".verdict:not(.bad)")).to_contain_text("delivers the packet from web-1:eth0")
 
 
 def test_a_stopped_switch_marks_its_host(page: Page, site: Lab) -> None:

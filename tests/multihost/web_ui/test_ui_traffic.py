@@ -84,7 +84,9 @@ def test_a_path_over_the_lan_is_continuous(page: Page) -> None:
     show(page, "path")
     for name in ("web-1", "db-3"):
         page.get_by_role("button", name=f"namespace {name},").click()
-    expect(page.locator(".verdict")).to_contain_text("web-1:eth0 reaches db-3:eth0")
+    expect(page.locator(".verdict")).to_contain_text(
+        "the network delivers the packet from web-1:eth0 to the port of db-3:eth0"
+    )
     assert drawn(page, "", "link") >= {f"rack--rack-br-hv{number}" for number in (1, 2, 3)}
     assert drawn(page, ".path", "link") == {
         "br-hv1--web-1:eth0",
@@ -99,8 +101,8 @@ def test_a_path_over_the_lan_is_continuous(page: Page) -> None:
 
 def test_a_path_uses_the_closest_interface_unless_the_user_names_another(page: Page) -> None:
     for source, destination, sentence in (
-        ("web-1", "app-2", "web-1:eth0 reaches app-2:eth1"),
-        ("app-2", "db-3", "app-2:eth1 reaches db-3:eth0"),
+        ("web-1", "app-2", "the network delivers the packet from web-1:eth0 to the port of app-2:eth1"),
+        ("app-2", "db-3", "the network delivers the packet from app-2:eth1 to the port of db-3:eth0"),
     ):
         show_path(page, source, destination)
         expect(page.locator(".verdict:not(.bad)")).to_contain_text(sentence)
@@ -117,7 +119,9 @@ def test_a_path_uses_the_closest_interface_unless_the_user_names_another(page: P
 
 def test_a_path_starts_and_ends_at_ip_addresses(page: Page) -> None:
     show_path(page, "10.2.0.12", "10.2.0.13", protocol="tcp", port=5432)
-    expect(page.locator(".verdict:not(.bad)")).to_contain_text("app-2:eth1 reaches db-3:eth0")
+    expect(page.locator(".verdict:not(.bad)")).to_contain_text(
+        "the network delivers the packet from app-2:eth1 to the port of db-3:eth0"
+    )
     show_path(page, "10.2.0.200", "10.2.0.13", protocol="tcp", port=22)
     expect(page.locator(".stage").first).to_contain_text(re.compile("uplink rack-br-hv3.*from 10.2.0.200"))
     expect(page.locator(".stage.stops")).to_contain_text("no inbound rule of ACL postgres")

@@ -67,8 +67,10 @@ async def trace(request: TraceRequest, host: HostDep, tenant: TenantDep, waiting
     """
     if tenant is not None:  # The history names the users, the lines and the objects of all tenants.
         return await in_thread(waiting, lambda: tenant.trace(request))
-    find = partial(trace_any_source, request, host.traces.trace, host.store.read, host.name)
-    return await in_thread(waiting, lambda: host.history_service.explain(*find()))
+    traced = await in_thread(
+        waiting, lambda: trace_any_source(request, host.traces.trace, host.store.read, host.name)
+    )
+    return await in_thread(waiting, lambda: host.history_service.explain(traced.request, traced.view))
 
 
 @router.post("/switch", operation_id="ask_switch")

@@ -38,18 +38,18 @@ class Recorder:
         """Begin to watch the apps, which must be loaded but not yet created."""
         started = time.monotonic()
         lines = OwnLines(manager.applications_cls.values())
-        packet_ins = PacketIns(lines)
+        self._packet_ins = PacketIns(lines)
         self._manager = manager
         self._messages = SentMessages(lines)
         self._exceptions = Exceptions(lines)
-        self._handlers = Handlers(packet_ins, self._exceptions)
+        self._handlers = Handlers(self._packet_ins, self._exceptions)
         self._hangs = Hangs(self._handlers.running, lines)
         self._answers: dict[str, Callable[..., object]] = {
             "started": lambda: started,
             "flows": self._messages.list_flows,
             "rejected": self._messages.list_rejected,
             "settings": self._messages.list_settings,
-            "packet-ins": packet_ins.list_from,
+            "packet-ins": self._packet_ins.list_from,
             "state": self._read_state,
             "discovers": lambda: getattr(lookup_service_brick("switches"), "link_discovery", False),
             "links": _list_links,
@@ -93,7 +93,7 @@ class Recorder:
         hangs = self._hangs.list_all()
         has_events = any(app.events.qsize() for app in self._manager.applications.copy().values())
         is_busy = has_events or bool(self._handlers.running) or bool(hangs)
-        return AppState(self._exceptions.list_all(), hangs, is_busy)
+        return AppState(self._exceptions.list_all(), hangs, is_busy, self._packet_ins.read_rate())
 
 
 def _list_links() -> list[tuple[int, int]]:

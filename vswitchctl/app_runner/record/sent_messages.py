@@ -41,7 +41,12 @@ _SETTINGS = {
     "OFPPortMod": ("port", "port_no"),
 }
 _COMMAND_AND_PRIORITY = Struct(">25xB4xH")
+"""A flow-mod has its command behind the header (8 bytes), the cookie with its mask (16) and the table (1).
+
+Two timeouts (4) lie between the command and the priority (OpenFlow 1.3.5 section 7.3.4.2).
+"""
 _COMMAND_AND_PRIORITY_10 = Struct(">56xH4xH")
+"""In OpenFlow 1.0.0 (section 5.3.3), it follows the header (8), the match (40) and the cookie (8)."""
 _BLOCKING_FLAGS = ("PORT_DOWN", "NO_RECV", "NO_FLOOD", "NO_FWD", "NO_PACKET_IN")
 
 
@@ -88,7 +93,7 @@ class SentMessages:
     def note(self, dpid: int, message: Any, stack: Stack) -> Sent:
         xid = message.xid
         message = getattr(message, "message", message)  # A bundle wraps its messages.
-        # Without its transaction ID, a repeated message needs no further memory.
+        # Without its transaction ID, in the bytes 4 to 7, a repeated message needs no further memory.
         data = bytes(message.buf)
         data = data[:4] + b"\0\0\0\0" + data[8:]
         sent = Sent(dpid, xid, type(message).__name__, data[:MAX_BYTES], stack)

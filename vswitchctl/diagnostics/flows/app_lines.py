@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import heapq
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
 
@@ -27,6 +28,8 @@ LOG = logging.getLogger(__name__)
 
 MAX_DELAY = TIMEOUT
 """A flow that was added more than this many seconds after a message stems from another program."""
+
+MAX_DECODED = 4096
 
 Match = frozenset[tuple[str, MaskedValue]]
 Noted = list[NotedFlow]
@@ -100,6 +103,13 @@ class AppLines:
                 return sent.lines
         return ()
 
+    def list_added(self, bridge: str) -> Iterator[tuple[float, FlowMod, Lines]]:
+        """Yield the newest flow-mods for a bridge that each concern one flow, with their times and lines."""
+        for sent_at, data, lines in heapq.nlargest(MAX_DECODED, self._read(bridge)):
+            decoded = _decode(data)
+            if decoded and decoded[0].is_strict:
+                yield sent_at, decoded[0], lines
+
     def _index_similar(self, flow: FlowView) -> _Index:
         values = tuple(value.hex() for value in exact_values(normal_match(flow.match)))
         return _build_index(self.ask_about(flow.bridge, Noted, "flows", flow.priority, values) or [])
@@ -164,7 +174,7 @@ def _build_index(noted: Noted) -> _Index:
     return index
 
 
-@function_cache(maxsize=4096)
+@function_cache(maxsize=MAX_DECODED)
 def _decode(data: str) -> tuple[FlowMod, Match] | None:
     with suppress(*PROTOCOL_ERRORS):  # The switch has rejected such a message too.
         if request := decode_flow_mod(bytes.fromhex(data)):

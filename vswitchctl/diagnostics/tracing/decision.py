@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.entry import Sender
@@ -18,12 +18,34 @@ from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.trace_text import TraceStep
 
 
+class Destination(NamedTuple):
+    """The destination that a traced packet must reach to count as delivered.
+
+    The packet must reach one of the receivers in `wanted`. If `anything` is true, any receiver is enough.
+
+    - `end` is true if the destination is a declared endpoint.
+    - `apart` names the destination's network if that network is isolated from the sender.
+    - `floating` is the destination's virtual IP, if any.
+    - `is_next_hop` is true if the wanted endpoints only forward the packet.
+    """
+
+    wanted: frozenset[str]
+    end: bool = False
+    apart: str = ""
+    anything: bool = False
+    floating: str = ""
+    is_next_hop: bool = False
+
+
+ANY_RECEIVER: Final = Destination(frozenset(), anything=True)
+
+
 class Decision(NamedTuple):
     """The result of a packet trace, such as 'dropped', with its explanation.
 
     `decided` is the index of the trace step that determined the result, or None. If that step drops the
     packet, `reason` says why, and `brief` does so without naming a place. `unmatched` is true if the ACLs
-    block the packet because no rule matches.
+    block the packet because no rule matches. `receivers` has the wanted ends that get a delivered packet.
     """
 
     verdict: Verdict
@@ -33,6 +55,13 @@ class Decision(NamedTuple):
     reason: str = ""
     brief: str = ""
     unmatched: bool = False
+    receivers: frozenset[str] = frozenset()
+    remarks: tuple[str, ...] = ()
+
+    @property
+    def is_miss(self) -> bool:
+        """Check whether the packet misses its destination without meeting a rule that forbids it."""
+        return self.verdict in ("dropped", "elsewhere")
 
 
 class FlowOrigins:

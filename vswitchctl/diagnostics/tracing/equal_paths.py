@@ -10,8 +10,8 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
 from itertools import pairwise
 
-from vswitchctl.diagnostics.tracing.path import Command, Walker
-from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.diagnostics.tracing.path import Walker
+from vswitchctl.diagnostics.tracing.walk import Command, Walk
 from vswitchctl.pipeline.registers import OUT_PORT
 
 Hashes = Mapping[str, int]

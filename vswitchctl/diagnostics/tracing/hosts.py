@@ -17,19 +17,21 @@ from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.app_lines import normal_match
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.controlled.apps import Apps
+from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, not_connected
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.links import link_id, link_name
 from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
-from vswitchctl.model.views.common import View
+from vswitchctl.model.views.common import Status, View
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.flows import FlowView
-from vswitchctl.model.views.inventory import BridgeView, PortView
+from vswitchctl.model.views.inventory import BridgeView, LinkView, PortView
 from vswitchctl.model.views.switch_stats import PortCountersView
 from vswitchctl.model.views.trace import (
     LookupRequest,
@@ -39,8 +41,9 @@ from vswitchctl.model.views.trace import (
     SwitchCommands,
 )
 from vswitchctl.pipeline.cookies import owners_of
-from vswitchctl.pipeline.datapath_text import Ports, parse_ports
+from vswitchctl.pipeline.datapath_text import ports_by_bridge
 from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.reconcile.passes import Outcome
 
 API = "/api/v1"
 
@@ -64,11 +67,13 @@ class Hosts:
         faults: SiteFaults | None = None,
         apps: Apps | None = None,
         ports: Callable[[str], Iterable[PortCountersView]] = lambda _: (),
+        outcomes: Mapping[str, Outcome] | None = None,
     ) -> None:
         """Initialise the client with the local host's bridges. Remote bridges are loaded on demand.
 
         `whole` is a function that reads the topologies of all hosts. `apps` and `ports` read the local
-        switch. Without `apps`, a trace does not enter the bridges of a controller.
+        switch, and `outcomes` comes from its last pass. Without `apps`, a trace does not enter the bridges
+        of a controller.
         """
         self.names = names
         self.faults = faults or SiteFaults(names.host)
@@ -85,7 +90,9 @@ class Hosts:
         self._apps = apps
         self._ports = ports
         self._down_ports: dict[str, set[int]] = {}
-        self._datapath_ports: dict[str, Ports] = {}
+        self._datapath_ports: dict[str, dict[str, dict[int, int]]] = {}
+        self._outcomes = outcomes or {}
+        self._remote_links: dict[str, dict[tuple[str, str], Status]] = {}
         self._flow_of: dict[TraceStep, FlowView | None] = {}
         self._lock = Lock()
         self._loaded_hosts: set[tuple[str, str]] = set()
@@ -117,13 +124,43 @@ class Hosts:
             raise answer
         return answer
 
-    def datapath_ports(self, bridge: str) -> dict[int, int]:
-        """Map the datapath ports of a controller's bridge to OpenFlow ports, if a trace may enter it."""
+    def datapath_ports(self, bridge: str) -> Mapping[int, int]:
+        """Map the OpenFlow ports of a bridge to the ports of its datapath. Tunnels can share one."""
         host = self.host_of(bridge)
-        if host not in self._datapath_ports and self._apps is not None:
-            self._datapath_ports[host] = parse_ports(self.appctl(bridge, "dpif/show"))
-        ports = self._datapath_ports.get(host, {})
-        return {number: port for (_, number), (owner, _, port) in ports.items() if owner == bridge}
+        if host not in self._datapath_ports:
+            self._datapath_ports[host] = ports_by_bridge(self.appctl(bridge, "dpif/show"))
+        return self._datapath_ports[host].get(bridge, {})
+
+    def find_entry(self, text: str, port: str = "") -> Sender:
+        """Do the same as the function `find_entry`, on any host."""
+        self.load_host_of(text)
+        return self.require_attached(find_entry(self.names, text, port))
+
+    def find_endpoint(self, text: str) -> Sender:
+        """Do the same as `find_sender`, on any host."""
+        self.load_host_of(text)
+        return self.require_attached(find_sender(self.names, text))
+
+    def require_attached(self, sender: Sender) -> Sender:
+        """Raise UserError if an endpoint is absent from its Linux bridge, where no port would show that."""
+        if self.bridged_link_status(sender) is Status.PENDING:
+            raise not_connected(sender.end, sender.topology.name)
+        return sender
+
+    def bridged_link_status(self, sender: Sender) -> Status:
+        """Return the status of an endpoint's link to a Linux bridge. Any other sender is in sync."""
+        if not sender.via:
+            return Status.IN_SYNC
+        topology = sender.topology.name
+        link = next(link for link in sender.topology.links if sender.end in link.ends)
+        if host := self.host_of(sender.bridge):
+            if host not in self._remote_links:
+                views = self._request_views(host, "/links", LinkView)
+                self._remote_links[host] = {(view.topology, view.name): view.status for view in views}
+            return self._remote_links[host].get((topology, link_name(link)), Status.IN_SYNC)
+        outcome = self._outcomes.get(topology)
+        remark = outcome.remarks.get(Owner(topology, link_id(link))) if outcome else None
+        return Status(remark.status) if remark else Status.IN_SYNC
 
     def is_down(self, bridge: str, port: int) -> bool:
         """Check the state of a port. A controller may set it down, which is not a fault."""
@@ -145,7 +182,9 @@ class Hosts:
 
     def may_enter(self, bridge: str) -> bool:
         """Check whether a bridge has a controller, and the trace may follow its flows."""
-        return bridge in self.names.controlled and bool(self.datapath_ports(bridge))
+        return (
+            bridge in self.names.controlled and self._apps is not None and bool(self.datapath_ports(bridge))
+        )
 
     def flow_of(self, step: TraceStep) -> FlowView | None:
         """Return the flow of a step on a controller's bridge, with the lines that have installed it."""

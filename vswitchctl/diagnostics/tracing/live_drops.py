@@ -22,11 +22,12 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.flows.service import FlowService
+from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER
 from vswitchctl.diagnostics.tracing.entry import Sender, find_sender, sender_at
 from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import Appctl
-from vswitchctl.diagnostics.tracing.verdict import Destination, Judge
+from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.entity_id import Section, split_entity
@@ -238,9 +239,7 @@ class LiveService:
             return None
         walk = _build_walk(names, traced, dropping, sender)
         last = walk.ends[0]
-        decision = judge.judge(
-            walk, Packet(fields), sender, to="", goal=Destination(frozenset(), anything=True)
-        )
+        decision = judge.judge(walk, Packet(fields), sender, to="", goal=ANY_RECEIVER)
         deciding_step = last if decision.decided is None else decision.decided
         hop = judge.hop(walk.steps[deciding_step])
         interface = "" if decision.verdict == "dropped" else _interface_of_zone(names, hop.bridge, walk.zone)

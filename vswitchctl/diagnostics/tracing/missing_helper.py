@@ -7,20 +7,19 @@ from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.model.document.nat import HELPERS
 from vswitchctl.model.helper_policy import describe_choice
-from vswitchctl.model.views.trace import Way
 from vswitchctl.pipeline.cookies import is_ours
 
 
-def note_missing_helper(way: Way, hosts: Hosts, packet: Packet, walk: Walk) -> Way:
-    """Add the note to a delivered packet. The flows tell, because each host has its own setting."""
+def describe_missing_helper(hosts: Hosts, packet: Packet, walk: Walk) -> dict[str, str]:
+    """Return the fields of a `Way` with the note. The flows tell, because each host has its own setting."""
     helpers = [
         helper for helper in HELPERS if packet.fields.get(f"{helper.protocol}_dst") == str(helper.port)
     ]
-    if not helpers or way.verdict != "delivered" or _changes_server_port(walk):
-        return way
+    if not helpers or _changes_server_port(walk):
+        return {}
     bridge = _find_bridge_without_helper(walk)
     if not bridge:
-        return way
+        return {}
     name = helpers[0].name.upper()
     host = hosts.host_of(bridge) or hosts.names.host
     note = (
@@ -30,7 +29,7 @@ def note_missing_helper(way: Way, hosts: Hosts, packet: Packet, walk: Walk) -> W
     spec = hosts.names.bridges.get(bridge)
     if spec is not None and spec.datapath_type == "system":
         note += ". 'vswitchctl doctor' names any kernel module that it lacks"
-    return way.model_copy(update={"note": note, "missing_helper": name})
+    return {"note": note, "missing_helper": name}
 
 
 def _changes_server_port(walk: Walk) -> bool:

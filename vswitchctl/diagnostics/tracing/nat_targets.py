@@ -10,11 +10,12 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.legs import Transcript
 from vswitchctl.diagnostics.tracing.packet import address_of, first_packet, protocol_and_port
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import UserError
-from vswitchctl.model.views.trace import TraceRequest, TraceView
+from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.client_shares import FIRST_PORT_BIT, count_shares
 from vswitchctl.topology.queries.nat import (
     Target,
@@ -83,37 +84,35 @@ def _find_target(
     return find_nat_target(source.topology, address, protocol, port, ask_switch)
 
 
-def describe_other_targets(
-    view: TraceView,
+def compare_other_targets(
+    traced: Transcript,
     hosts: Hosts,
-    source: Sender,
     request: TraceRequest,
     headers: Headers,
-    trace: Callable[[Headers], TraceView],
-) -> TraceView:
-    """Add the targets of a port forward with which a new connection has another result.
+    trace: Callable[[Headers], Transcript],
+) -> Iterator[str]:
+    """Name the targets of a port forward with which a new connection has another result.
 
     `trace` repeats the trace with other headers.
     """
     if request.established or request.ct_state or request.connection:
-        return view
+        return
     protocol, _ = protocol_and_port(request, headers)
+    works = traced.loss is None
     differing = []
-    for port, address in _list_other_targets(hosts, source, request, headers):
+    for port, address in _list_other_targets(hosts, traced.source, request, headers):
         try:
             other = trace(headers | {f"{protocol}_src": str(port)})
             name = other.to
-            is_delivered = other.delivered
+            other_works = other.loss is None
         except (UserError, HostDown):  # The target is not connected, or its host is down.
             name = address
-            is_delivered = False
-        if is_delivered != view.delivered:
+            other_works = False
+        if other_works != works:
             differing.append(f"{name} (source port {port})")
-    if not differing:
-        return view
-    result = "fails" if view.delivered else "works"
-    remark = f"the port forward has other targets, and the connection {result} with {list_some(differing)}"
-    return view.model_copy(update={"sentence": f"{view.sentence}; {remark}"})
+    if differing:
+        result = "fails" if works else "works"
+        yield f"the port forward has other targets, and the connection {result} with {list_some(differing)}"
 
 
 def _list_other_targets(

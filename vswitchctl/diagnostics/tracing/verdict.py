@@ -4,50 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Set
 from dataclasses import replace
-from typing import NamedTuple
 
 from vswitchctl.diagnostics.tracing.acl_steps import (
     POLICY_TABLES,
     describe_audited_denials,
     find_allowing_step,
 )
-from vswitchctl.diagnostics.tracing.decision import Decision, Drop, FlowOrigins
+from vswitchctl.diagnostics.tracing.decision import Decision, Destination, Drop, FlowOrigins
 from vswitchctl.diagnostics.tracing.entry import Sender
-from vswitchctl.diagnostics.tracing.feature_hooks import (
-    TraceHooks,
-)
+from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import NO_STEP, Unanswered, Walk
 from vswitchctl.feature import load_hooks
+from vswitchctl.model.document.nodes import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline import cookies
 from vswitchctl.pipeline.flow_descriptions import Names, action_words, match_words, table_word
-from vswitchctl.pipeline.tables import (
-    CLASSIFY,
-    FLOOD,
-    L2_LOOKUP,
-    ROUTE,
-)
+from vswitchctl.pipeline.tables import CLASSIFY, FLOOD, L2_LOOKUP, ROUTE
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.runtime.differences import without_keys
-
-
-class Destination(NamedTuple):
-    """The destination that a traced packet must reach to count as delivered.
-
-    The packet must reach one of the receivers in `wanted`. If `anything` is true, any receiver is enough.
-
-    - `end` is true if the destination is a declared endpoint.
-    - `apart` names the destination's network if that network is isolated from the sender.
-    - `floating` is the destination's virtual IP, if any.
-    """
-
-    wanted: frozenset[str]
-    end: bool = False
-    apart: str = ""
-    anything: bool = False
-    floating: str = ""
 
 
 class Judge(FlowOrigins):
@@ -100,23 +76,21 @@ class Judge(FlowOrigins):
                 "answered", f"the switch itself replies to {source.name}", walk.reached[min(reached)]
             )
         if reached:
-            return self._judge_arrival(walk, source, reached, to, goal)
+            return self._judge_arrival(walk, source, reached, goal)
         if walk.unfollowed:
             sentence = f"{describe_unfollowed(walk)}, so the packet may arrive"
             return Decision("unknown", sentence, min(walk.unfollowed))
         return _judge_unanswered(walk.unanswered, goal) or self._explain_miss(walk, packet, source, to, goal)
 
-    def _judge_arrival(
-        self, walk: Walk, source: Sender, reached: Set[str], to: str, goal: Destination
-    ) -> Decision:
+    def _judge_arrival(self, walk: Walk, source: Sender, reached: Set[str], goal: Destination) -> Decision:
         step = walk.reached[min(reached)]
         if goal.floating and walk.unresolved:  # Perhaps no endpoint has the virtual IP.
             sentence = f"{source.name} can reach {' or '.join(sorted(reached))}"
             return self._allowed(walk, step, sentence)._replace(verdict="unknown", decided=step)
-        decision = self._allowed(walk, step, _describe_delivery(source, reached, to, goal))
+        decision = self._allowed(walk, step, _describe_delivery(source, reached, goal))
         if walk.unanswered:  # Perhaps no machine on the LAN has the address.
             return decision._replace(verdict="unknown", decided=step)
-        return decision
+        return decision._replace(receivers=frozenset(reached))
 
     def _explain_miss(
         self, walk: Walk, packet: Packet, source: Sender, to: str, goal: Destination
@@ -196,14 +170,12 @@ class Judge(FlowOrigins):
             text = translation.describe_from_outside(stored.topology) if stored else translation.text
             sentence += f", {text}{file_and_line}"
         denials = list(describe_audited_denials(self, walk, step))
-        if denials:
-            return Decision("delivered", with_unresolved("; ".join([sentence, *denials]), walk), None)
-        number = find_allowing_step(self, walk, step)
+        remarks = (*denials, *_describe_unresolved(walk))
+        number = None if denials else find_allowing_step(self, walk, step)
         cause = None if number is None else self.owner(walk.steps[number])
         if cause:
             sentence = f"{sentence}, allowed by {self.rule_words(*cause)}"
-            return Decision("delivered", with_unresolved(sentence, walk), number)
-        return Decision("delivered", with_unresolved(sentence, walk), None)
+        return Decision("delivered", sentence, number, remarks=remarks)
 
     def _explain_drop(self, walk: Walk, last: int, packet: Packet, source: Sender) -> Decision:
         step = walk.steps[last]
@@ -296,17 +268,23 @@ def describe_unfollowed(walk: Walk) -> str:
     )
 
 
-def _describe_delivery(source: Sender, reached: Set[str], to: str, goal: Destination) -> str:
-    """Say which receivers a delivered packet reaches."""
-    virtual_ip = goal.floating
-    if virtual_ip:
-        return (
-            f"the packet from {describe_endpoint(source.name)} reaches "
-            f"endpoint {_format_endpoints(reached)}, and that endpoint "
-            f"currently has virtual IP {virtual_ip}"
-        )
-    target = _format_endpoints(reached) if goal.anything else to
-    return f"{describe_endpoint(source.name)} reaches {target}"
+def _describe_delivery(source: Sender, reached: Set[str], goal: Destination) -> str:
+    """Say to which ports the network delivers a packet, because what happens behind them is unknown."""
+    places = [_describe_port(source, end) for end in sorted(reached)]
+    suffix = f" and {len(places) - MAX_NAMED_ENDPOINTS} more" if len(places) > MAX_NAMED_ENDPOINTS else ""
+    target = ", ".join(places[:MAX_NAMED_ENDPOINTS]) + suffix
+    if goal.floating:
+        target += f", which currently has virtual IP {goal.floating}"
+    return f"the network delivers the packet from {describe_endpoint(source.name)} to {target}"
+
+
+def _describe_port(source: Sender, end: str) -> str:
+    node = source.topology.nodes.get(end)
+    if isinstance(node, Uplink):
+        return "the host" if node.through_host else f"uplink {end}"
+    if isinstance(node, LinuxBridge):
+        return f"Linux bridge {end}"
+    return describe_endpoint(end) if "::" in end else f"the port of {end}"
 
 
 def _mirror_sentence(port: str, bridge: str) -> str:
@@ -319,21 +297,18 @@ def _mirror_sentence(port: str, bridge: str) -> str:
 
 def with_unresolved(sentence: str, walk: Walk) -> str:
     """Extend the text of a trace result with a note for each MAC address that is not yet learned."""
+    return "; ".join([sentence, *_describe_unresolved(walk)])
+
+
+def _describe_unresolved(walk: Walk) -> list[str]:
     addresses = dict.fromkeys(walk.unresolved)
-    notes = [f"the gateway has not yet learned the MAC address of {address}" for address in addresses]
-    return "; ".join([sentence, *notes])
+    return [f"the gateway has not yet learned the MAC address of {address}" for address in addresses]
 
 
 def describe_endpoint(end: str) -> str:
     """Return a display name, such as 'web1:eth0' or 'the DHCP and DNS service of network web'."""
     network, is_service, _ = end.partition("::")
     return f"the DHCP and DNS service of network {network}" if is_service else end
-
-
-def _format_endpoints(ends: Set[str]) -> str:
-    names = [describe_endpoint(end) for end in sorted(ends)]
-    suffix = f" and {len(names) - MAX_NAMED_ENDPOINTS} more" if len(names) > MAX_NAMED_ENDPOINTS else ""
-    return ", ".join(names[:MAX_NAMED_ENDPOINTS]) + suffix
 
 
 def _rank_drop(step: TraceStep) -> tuple[bool, int]:

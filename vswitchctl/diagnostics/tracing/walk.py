@@ -14,6 +14,9 @@ from vswitchctl.pipeline.registers import Bits
 from vswitchctl.pipeline.trace_text import Output, TraceStep
 from vswitchctl.runtime.app_record import PacketIn
 
+Command = tuple[str, ...]
+"""A `Command` holds the name and the arguments of a command to ovs-vswitchd."""
+
 NO_STEP = -1
 """The index that stands for no step, such as the parent of the first step."""
 
@@ -30,7 +33,7 @@ class ConntrackLookup(NamedTuple):
     known: bool
 
 
-class Exit(NamedTuple):
+class Egress(NamedTuple):
     """The bridge and the switch port through which a traced packet leaves.
 
     `tag` identifies the packet's virtual network. `destination` is the packet's destination IP address.
@@ -46,7 +49,7 @@ class Exit(NamedTuple):
 class Crossing(NamedTuple):
     """A packet's hop from one bridge to the next, over a veth pair, a tunnel or a physical LAN."""
 
-    exit: Exit
+    exit: Egress
     bridge: str
     port: int
 
@@ -137,7 +140,7 @@ class Walk:
     zone: int = 0
     translations: list[Translation] = field(default_factory=list)
     arrived: dict[str, dict[str, str]] = field(default_factory=dict)
-    exits: dict[str, list[Exit]] = field(default_factory=dict)
+    exits: dict[str, list[Egress]] = field(default_factory=dict)
     crossings: dict[int, Crossing] = field(default_factory=dict)
     unresolved: list[str] = field(default_factory=list)
     unanswered: Unanswered | None = None
@@ -163,7 +166,7 @@ class Walk:
             step = self.before[step]
         return steps[::-1]
 
-    def arrive(self, end: str, exit_: Exit, fields: dict[str, str]) -> None:
+    def arrive(self, end: str, exit_: Egress, fields: dict[str, str]) -> None:
         """Record that the packet was delivered. `end` is the name of the receiver."""
         self.reached.setdefault(end, exit_.step)
         self.arrived.setdefault(end, fields)

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from typing import TypeVar
 
-from vswitchctl.diagnostics.tracing.path import Command
+from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.errors import UserError
 
 MAX_CONCURRENT_TRACES = 256

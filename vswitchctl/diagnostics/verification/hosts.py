@@ -13,8 +13,8 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.path import Command
 from vswitchctl.diagnostics.tracing.site_faults import HostDown
+from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.placement import is_switch

@@ -19,15 +19,17 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.inventory.bridges import ovs_bridge_views
 from vswitchctl.diagnostics.inventory.views import topology_view
-from vswitchctl.diagnostics.tracing.decision import Decision
+from vswitchctl.diagnostics.tracing.conversation import Conversation
+from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER, Destination
 from vswitchctl.diagnostics.tracing.entry import Sender, enter_managed_bridge, find_entry, find_sender
 from vswitchctl.diagnostics.tracing.equal_paths import Hashes
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.losses import Loss, Losses
-from vswitchctl.diagnostics.tracing.packet import reply_destination_mac
+from vswitchctl.diagnostics.tracing.legs import Leg, Sending, Transcript
+from vswitchctl.diagnostics.tracing.losses import Losses
+from vswitchctl.diagnostics.tracing.neighbours import Neighbours
 from vswitchctl.diagnostics.tracing.path import TraceCutOff, Walker, reply_states
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
-from vswitchctl.diagnostics.tracing.verdict import Destination, Judge, describe_unfollowed
+from vswitchctl.diagnostics.tracing.verdict import Judge, describe_unfollowed
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.diagnostics.verification.assumptions import assumptions
 from vswitchctl.diagnostics.verification.batches import Batches, TraceGenerator
@@ -72,7 +74,7 @@ from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
-from vswitchctl.model.views.health import ReadHealth
+from vswitchctl.model.views.health import HealthView, ReadHealth
 from vswitchctl.model.views.inventory import BridgeView
 from vswitchctl.model.views.verify import (
     TRACES_PER_PACKET,
@@ -92,7 +94,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
-from vswitchctl.topology.queries.routing import uplinks_of
+from vswitchctl.topology.queries.routing import find_router, uplinks_of
 from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways
 from vswitchctl.topology.queries.traffic_classes import Way as Addressing
 from vswitchctl.topology.queries.virtual_ips import possible_holders
@@ -106,19 +108,6 @@ MAX_OUTSIDE_PATHS = 500
 """The maximum number of inbound and outbound NAT tests in one run of the `verify` command."""
 
 
-class _TraceOutcome(NamedTuple):
-    """The result of tracing a test packet and its reply through the OpenFlow tables.
-
-    Faults outside the tables, such as a failed link, are recorded separately in the field `loss`.
-    """
-
-    delivered: bool
-    decision: Decision
-    walk: Walk
-    packet: SentPacket
-    loss: Loss | None = None
-
-
 class _Check(NamedTuple):
     """A packet to trace. `run` returns False if it finds a difference, and `kind` is a noun for the user."""
 
@@ -129,6 +118,26 @@ class _Check(NamedTuple):
 _PAIR = "packet"
 _FLOOD = "flood test"
 _NAT_PATH = "NAT path"
+
+_ONE_WAY = "the topology promises no reply"
+
+
+class _Carrier(NamedTuple):
+    """Carries the packets of one check over some equal paths. They must arrive if it `is_expected`."""
+
+    proof: _Proof
+    paths: PathChoice
+    is_expected: bool
+
+    @property
+    def names(self) -> HostNames:
+        return self.proof.names
+
+    def locate(self, near: Sender, end: str) -> Sender:
+        return self.proof.locate(end)
+
+    def follow(self, sent: Sending) -> TraceGenerator[Leg]:
+        return self.proof.follow(sent, self.paths, is_expected=self.is_expected or bool(sent.title))
 
 
 class VerifyService:
@@ -178,6 +187,7 @@ class VerifyService:
             self._peers,
             self._read_all_topologies,
             faults,
+            outcomes=last_pass.outcomes,
         )
         stored = hosts.topology(request.topology)
         expectations = Expectations(
@@ -271,6 +281,8 @@ class _Proof:
         routers = router_models(stored.topology)
         self._target_counts = Counter(entrance.entity for router in routers for entrance in router.entrances)
         self._senders: dict[str, Sender | UserError] = {}
+        self._known_macs: dict[tuple[str, str], str] = {}
+        self.names = switches.names
         self._unproven = Counter[str]()
         record_unproven = partial(_count_error, self._unproven)
         self._batches = Batches(switches.many, record_unproven, limit * TRACES_PER_PACKET)
@@ -298,7 +310,7 @@ class _Proof:
         self._untraced.update(check.kind for check in checks)
         self._total = len(checks)
         yield self.progress()
-        single_paths = vary_single_paths(self._switches.names.bridges)
+        single_paths = vary_single_paths(self.names.bridges)
         yield from self._run_round(map(self._trace_one_path, checks, single_paths))
         self._total += len(self._branching)
         ended_before = self._batches.ended
@@ -426,28 +438,43 @@ class _Proof:
             ingress = endpoint
             packet = outgoing_packet(path, endpoint)
             receivers = {*uplinks, *list_outside_receivers(topology, outside_network)}
-        size = min(self._endpoint_mtu(endpoint), self._mtus[outside_network])
-        walks = yield from self._follow(ingress, None, packet, paths)
-        for walk in walks:
-            self._coverage.note(path.end, path.end, walk)
-            if path.incoming and receivers.isdisjoint(walk.reached):
-                _reject_moved_virtual_ip(endpoint, path.endpoint_address, walk)
-            arrivals = walk.reached.keys() & receivers
-            losses = Losses(self._hosts, ingress, walk, size, ip_version=path.traffic.version)
-            lost = [loss for end in sorted(arrivals) if (loss := losses.before_end(end))]
-            if lost and len(lost) == len(arrivals):
-                self.blocked.add(lost[0].fault, *_pair_of(path))
-            held = None if arrivals else losses.at_held_link()
-            if held is not None:
-                self.blocked.add(held.fault, *_pair_of(path))
-            elif not arrivals or not _is_translated_correctly(walk, path, is_shared_lan=len(uplinks) > 1):
-                self.differences.append(self._describe_nat_difference(path, walk))
-                return False
+        carrier = _Carrier(self, paths, True)
+        conversation = Conversation(carrier, Neighbours(carrier, self._known_macs))
+        yield from conversation.resolve(ingress, *packet.addresses, None)
+        to = endpoint if path.incoming else None
+        goal = Destination(frozenset(receivers), end=True)
+        request = yield from conversation.send(Sending(ingress, packet, _pair_of(path)[1], goal, endpoint=to))
+        if path.incoming and not request.arrives:
+            _reject_moved_virtual_ip(endpoint, path.endpoint_address, request.walk)
+        if request.arrives and not _is_translated_correctly(
+            request.walk, path, is_shared_lan=len(uplinks) > 1
+        ):
+            self.differences.append(self._describe_nat_difference(path, request))
+            return False
+        # An endpoint that is the next hop has its own rules, and a shared LAN chooses a host at run time.
+        is_predictable = request.end in uplinks and (len(uplinks) == 1 or bool(request.walk.translations))
+        has_reply = path.has_reply and (path.incoming or is_predictable)
+        if request.arrives and has_reply:
+            yield from (
+                conversation.reply_from(to, request) if to else conversation.reply_from_outside(request)
+            )
+        transcript = Transcript(
+            ingress, request.sent.to, tuple(conversation.legs), "" if has_reply else _ONE_WAY
+        )
+        if fault := _find_fault(transcript):
+            self.blocked.add(fault, *_pair_of(path))
+        elif transcript.loss:
+            self.differences.append(self._describe_nat_difference(path, transcript.loss))
+            return False
         return True
 
     def _endpoint_mtu(self, endpoint: Sender) -> int:
         interface = endpoint.topology.interface(endpoint.end)
         return (interface.mtu if interface else None) or self._mtus[endpoint.network]
+
+    def _outside_mtu(self, endpoint: Sender) -> int:
+        router = find_router(endpoint.topology, endpoint.network)
+        return self._mtus[(router.outside if router else None) or endpoint.network]
 
     def _noting_stopped_hosts(
         self, pair: tuple[str, str], trace: TraceGenerator[bool]
@@ -460,7 +487,13 @@ class _Proof:
                 self.blocked.add(error.fault, *pair)
             raise
 
-    def _describe_nat_difference(self, path: NatPath, walk: Walk) -> DifferenceView:
+    def _describe_nat_difference(self, path: NatPath, leg: Leg) -> DifferenceView:
+        found = (
+            "the traced packet does not reach its destination, or is not translated to the expected "
+            "NAT address"
+        )
+        if leg.sent.title or leg.sent.answers:
+            found = _describe_leg(leg, leg.switching.sentence)
         return DifferenceView(
             source="outside" if path.incoming else path.end,
             to=path.end if path.incoming else "outside",
@@ -469,11 +502,8 @@ class _Proof:
             reason=f"the outside address of the endpoint is {path.address}",
             line=outside_view(self._stored, path).line,
             shown_by="trace",
-            found=(
-                "the traced packet does not reach its destination, or is not translated to the expected "
-                "NAT address"
-            ),
-            decided=self._judge.hop(walk.steps[-1]) if walk.steps else None,
+            found=found,
+            decided=self._judge.hop(leg.walk.steps[-1]) if leg.walk.steps else None,
         )
 
     def view(self, sample: Sample) -> ProofView:
@@ -525,7 +555,9 @@ class _Proof:
         if end not in self._senders:
             try:
                 names = self._switches.cross(split_end(end).node)
-                found = find_sender(names, f"{self._stored.topology.name}/{end}")
+                found = self._hosts.require_attached(
+                    find_sender(names, f"{self._stored.topology.name}/{end}")
+                )
                 self._senders[end] = enter_managed_bridge(names, found)
             except UserError as error:
                 # A copy has no traceback, whose frames would form a reference cycle with this object.
@@ -541,7 +573,7 @@ class _Proof:
         host_error = None
         for packet in build_flooded_frames(source):
             try:
-                yield from self._follow(source, None, packet, paths)
+                yield from self._follow(Sending(source, packet, "", ANY_RECEIVER), paths)
             except (HostUnavailable, TraceCutOff) as error:
                 host_error = error
         if host_error is not None:
@@ -556,39 +588,37 @@ class _Proof:
         """
         source = self._locate_endpoint(sampled.source)
         to = self._locate_endpoint(sampled.to)
-        if source.via == to.via and source.via in self._switches.names.controlled:
+        if source.via == to.via and source.via in self.names.controlled:
             raise UserError(f"the controller of bridge {source.via} decides about these packets")
         if source.via and source.via == to.via:
             raise UserError(f"Linux bridge {source.via} forwards these packets without Open vSwitch")
         traffic = self._expectations.traffic[sampled.traffic]
         verdict = self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
-        outcome = None
+        carrier = _Carrier(self, paths, verdict.reaches)
         if verdict.is_relayed:
             if not traffic.way:
                 # Also try the direct path, so that a leak on it is recorded.
                 packet = first_packet(traffic, source, to, to.mac)
-                yield from self._trace_round_trip(source, to, packet, paths, expected=False, one_way=True)
+                yield from self._converse(source, to, packet, _Carrier(self, paths, False), one_way=True)
             packet, way = self._build_predicted_packet(source, to, traffic)
-            outcome = yield from self._trace_through_host(source, to, packet, paths, way, verdict.reaches)
+            transcript = yield from self._trace_through_host(source, to, packet, carrier, way)
         elif traffic.way:
             packet, _ = self._build_predicted_packet(source, to, traffic)
             one_way = traffic.way is Addressing.OTHER_ADDRESS
-            outcome = yield from self._trace_round_trip(
-                source, to, packet, paths, expected=verdict.reaches, one_way=one_way
-            )
+            transcript = yield from self._converse(source, to, packet, carrier, one_way=one_way)
         else:
             one_way = is_apart(verdict) or not traffic.version
             for mac in macs(self._expectations, source, to, traffic, verdict):
                 packet = first_packet(traffic, source, to, mac)
-                outcome = yield from self._trace_round_trip(
-                    source, to, packet, paths, expected=verdict.reaches, one_way=one_way
-                )
-                if outcome.delivered:
+                transcript = yield from self._converse(source, to, packet, carrier, one_way=one_way)
+                if transcript.loss is None:
                     break
-        if outcome is not None and verdict.reaches and outcome.loss is not None:
-            self.blocked.add(outcome.loss.fault, sampled.source, sampled.to)
-        elif outcome is not None and outcome.delivered != verdict.reaches:
-            self.differences.append(self._describe_difference(sampled, outcome))
+        if verdict.reaches and (fault := _find_fault(transcript)):
+            self.blocked.add(fault, sampled.source, sampled.to)
+        elif (transcript.loss is None) != verdict.reaches:
+            self.differences.append(
+                self._describe_difference(sampled, transcript.loss or transcript.requests[-1])
+            )
             return False
         return True
 
@@ -611,110 +641,80 @@ class _Proof:
             )
 
     def _trace_through_host(
-        self, source: Sender, to: Sender, packet: SentPacket, paths: PathChoice, way: Way, expected: bool
-    ) -> TraceGenerator[_TraceOutcome]:
+        self, source: Sender, to: Sender, packet: SentPacket, carrier: _Carrier, way: Way
+    ) -> TraceGenerator[Transcript]:
         """Trace a connection to the exit host, and again from there to the receiver."""
         topology = self._stored.topology
         exit_uplink, entry_uplink = (
             self._locate_uplink(uplinks_of(topology, name)[0]) for name in way.outer_networks
         )
-        first = yield from self._trace_round_trip(
-            source, exit_uplink, packet, paths, expected=expected, one_way=False
-        )
-        if not first.delivered:
+        first = yield from self._converse(source, exit_uplink, packet, carrier)
+        if first.loss is not None:
             return first
-        inward = relayed_packet(packet, way, topology)
-        second = yield from self._trace_round_trip(
-            entry_uplink, to, inward, paths, expected=expected, one_way=False
+        second = yield from self._converse(entry_uplink, to, relayed_packet(packet, way, topology), carrier)
+        return replace(second, legs=first.legs + second.legs)
+
+    def locate(self, end: str) -> Sender:
+        return (
+            self._locate_endpoint(end) if self._stored.topology.interface(end) else self._locate_uplink(end)
         )
-        return second._replace(loss=first.loss or second.loss)
 
     def _locate_uplink(self, name: str) -> Sender:
         return find_entry(self._switches.cross(name), f"{self._stored.topology.name}/{name}")
 
-    def _trace_round_trip(
-        self,
-        source: Sender,
-        to: Sender,
-        packet: SentPacket,
-        paths: PathChoice,
-        *,
-        expected: bool,
-        one_way: bool,
-    ) -> TraceGenerator[_TraceOutcome]:
-        forth = yield from self._trace_direction(source, to, packet, paths, expected)
-        if not forth.delivered or one_way:
-            return forth
-        arrived = replace(packet, fields=forth.walk.arrived.get(to.via or to.end, packet.fields))
-        if not source.is_endpoint or not to.is_endpoint:
-            # One side is an uplink, so the reply passes the gateway.
-            answer = arrived.build_reply(to, to.topology.gateway_mac(to.network))
-        else:
-            # If NAT has changed the request, the reply goes to the translated address.
-            request = arrived if forth.walk.translations else packet
-            client_address, _ = request.addresses
-            answer = request.build_reply(to, reply_destination_mac(to, client_address, source, request))
-        reply = yield from self._trace_direction(to, source, answer, paths, expected, forth.walk)
-        return forth._replace(loss=forth.loss or reply.loss) if reply.delivered else reply
-
-    def _trace_direction(
-        self,
-        source: Sender,
-        to: Sender,
-        packet: SentPacket,
-        paths: PathChoice,
-        expected: bool,
-        request: Walk | None = None,
-    ) -> TraceGenerator[_TraceOutcome]:
-        """Return the outcome on the worst equal path. `expected` is true if the packet must arrive."""
-        walks = yield from self._follow(source, to.end, packet, paths, request)
-        for walk in walks:
-            self._coverage.note(source.end, to.end, walk)
-        outcomes = [self._judge_walk(source, to, packet, walk) for walk in walks]
-        wrong = [outcome for outcome in outcomes if outcome.delivered != expected]
-        unexplained = [outcome for outcome in wrong if outcome.loss is None]
-        lost = [outcome for outcome in outcomes if outcome.loss is not None]
-        return (unexplained or wrong or lost or outcomes)[0]
-
-    def _judge_walk(self, source: Sender, to: Sender, packet: SentPacket, walk: Walk) -> _TraceOutcome:
-        decision = self._judge.judge(
-            walk, packet, source, to.end, Destination(frozenset({to.via or to.end}), end=True)
-        )
-        if decision.verdict == "elsewhere":
-            _reject_moved_virtual_ip(
-                to, packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", ""), walk
+    def _converse(
+        self, source: Sender, to: Sender, packet: SentPacket, carrier: _Carrier, *, one_way: bool = False
+    ) -> TraceGenerator[Transcript]:
+        """Trace a packet and its reply. A packet that must not arrive is sent without asking for a MAC."""
+        conversation = Conversation(carrier, Neighbours(carrier, self._known_macs))
+        if carrier.is_expected and not one_way:
+            yield from conversation.resolve(source, *packet.addresses, to)
+        goal = Destination(frozenset({to.via or to.end}), end=True)
+        request = yield from conversation.send(Sending(source, packet, to.end, goal, endpoint=to))
+        if request.arrives and not one_way:
+            reply = (
+                conversation.reply_from(to, request)
+                if to.is_endpoint
+                else conversation.reply_from_outside(request)
             )
-        # Check the path against the smaller of the two endpoints' MTUs.
-        losses = Losses(
-            self._hosts,
-            source,
-            walk,
-            min(self._endpoint_mtu(source), self._endpoint_mtu(to)),
-            packet.ip_version,
-        )
-        is_handed_over = to.via in self._switches.names.controlled and to.via in walk.reached
-        delivered = decision.verdict == "delivered" or is_handed_over
-        return _TraceOutcome(
-            delivered=delivered,
-            decision=decision,
-            walk=walk,
-            packet=packet,
-            loss=losses.before_end(to.via or to.end) if delivered else losses.at_held_link(),
-        )
+            yield from reply
+        return Transcript(source, to.end, tuple(conversation.legs), _ONE_WAY if one_way else "")
 
-    def _follow(
-        self,
-        source: Sender,
-        to: str | None,
-        packet: SentPacket,
-        paths: PathChoice,
-        request: Walk | None = None,
-    ) -> TraceGenerator[list[Walk]]:
+    def follow(self, sent: Sending, paths: PathChoice, *, is_expected: bool) -> TraceGenerator[Leg]:
+        """Return the worst of the equal paths of a packet, which must arrive if it `is_expected`."""
+        walks = yield from self._follow(sent, paths)
+        for walk in walks if not sent.title else ():
+            self._coverage.note(sent.sender.end, sent.to, walk)
+        legs = [self._judge_walk(sent, walk) for walk in walks]
+        wrong = [leg for leg in legs if leg.arrives != is_expected]
+        unexplained = [leg for leg in wrong if leg.switching.loss is None]
+        lost = [leg for leg in legs if leg.switching.loss is not None]
+        return (unexplained or wrong or lost or legs)[0]
+
+    def _judge_walk(self, sent: Sending, walk: Walk) -> Leg:
+        """Judge the flows alone, and only note the fault that would stop a packet."""
+        source, packet, to = sent.sender, sent.packet, sent.endpoint
+        decision = self._judge.judge(walk, packet, source, sent.to, sent.goal)
+        if to is not None and decision.verdict == "elsewhere":
+            _reject_moved_virtual_ip(to, packet.addresses[1], walk)
+        if decision.verdict == "unknown" and (ends := sent.goal.wanted.intersection(walk.reached)):
+            # Our flows have done their part, and a controller or a physical switch does the rest.
+            decision = decision._replace(verdict="delivered", receivers=ends)
+        # Check the path against the smaller of the two MTUs.
+        mtus = [self._endpoint_mtu(source), self._endpoint_mtu(to) if to else self._outside_mtu(source)]
+        size = 0 if sent.title else min(mtus)
+        losses = Losses(self._hosts, source, walk, size, packet.ip_version)
+        lost = [losses.before_end(end) for end in sorted(decision.receivers)] or [losses.at_held_link()]
+        return Leg(sent, decision._replace(loss=lost[0] if all(lost) else None), walk)
+
+    def _follow(self, sent: Sending, paths: PathChoice) -> TraceGenerator[list[Walk]]:
         """Trace a packet and all of its copies through the network, on the chosen equal paths.
 
-        If the packet is a reply, the argument `request` must be the trace of the request. Raise
-        HostUnavailable if a host cannot be queried, and TraceCutOff if the packet cannot be followed.
+        Raise HostUnavailable if a host cannot be queried, and TraceCutOff if the packet cannot be followed.
         """
+        source, packet = sent.sender, sent.packet
+        to = sent.endpoint.end if sent.endpoint else None
+        request = sent.answers.walk if sent.answers else None
         host_errors: list[HostUnavailable] = []
 
         def cross(node: str) -> HostNames:
@@ -723,7 +723,7 @@ class _Proof:
             # Save the error for later, so that the remaining copies of the packet are still traced.
             except HostUnavailable as error:
                 host_errors.append(error)
-                return self._switches.names
+                return self.names
 
         zone_states = reply_states(request) if request else {}
         translations = request.translations if request else ()
@@ -731,20 +731,21 @@ class _Proof:
         def create_walker(hashes: Hashes) -> Walker:
             return Walker(
                 _empty_conntrack_dump,
-                self._switches.names,
+                self.names,
                 packet,
                 zone_states,
-                cross=cross,
+                cross=None if sent.stays_on_host else cross,
                 translations=translations,
                 hashes=hashes,
                 endpoints_only=True,
+                datapath_ports=self._hosts.datapath_ports,
             )
 
         walks = yield from paths.trace(create_walker, source.bridge, source.port)
         for walk in walks:
             self.unresolved.update(walk.unresolved)
             self.mirror_ports.update(walk.mirror_ports.values())
-            if source.is_endpoint:
+            if source.is_endpoint and not sent.title:
                 self.isolation.note(source.end, to, packet, walk)
         for walk in walks:
             if walk.unfollowed or walk.is_cut_off:
@@ -757,17 +758,17 @@ class _Proof:
             raise host_errors[0]
         return walks
 
-    def _describe_difference(self, sampled: SampledPacket, outcome: _TraceOutcome) -> DifferenceView:
+    def _describe_difference(self, sampled: SampledPacket, leg: Leg) -> DifferenceView:
         expectations = self._expectations
         source = expectations.endpoints[sampled.source]
         to = expectations.endpoints[sampled.to]
         verdict = expectations.verdicts(sampled.source, sampled.to)[sampled.traffic]
-        foreign_step = self._find_foreign_step(outcome)
-        sentence = outcome.decision.sentence
-        decided = _deciding_step(outcome) if foreign_step is None else foreign_step
-        hop = None if decided is None else self._judge.hop(outcome.walk.steps[decided])
+        foreign_step = self._find_foreign_step(leg)
+        sentence = leg.switching.sentence
+        decided = _deciding_step(leg) if foreign_step is None else foreign_step
+        hop = None if decided is None else self._judge.hop(leg.walk.steps[decided])
         if foreign_step is not None and hop is not None:
-            fate = "delivered" if outcome.delivered else "dropped"
+            fate = "delivered" if leg.arrives else "dropped"
             sentence = (
                 f"the packet is {fate} by a flow that vswitchctl did not install, in table {hop.table} "
                 f"of bridge {hop.bridge}"
@@ -780,14 +781,14 @@ class _Proof:
             reason=explain_verdict(verdict, source, to),
             line=line_of(self._stored, deciding_entity(verdict, source, to), verdict.rule),
             shown_by="trace",
-            found=sentence,
+            found=_describe_leg(leg, sentence),
             decided=hop,
         )
 
-    def _find_foreign_step(self, outcome: _TraceOutcome) -> int | None:
+    def _find_foreign_step(self, leg: Leg) -> int | None:
         """Return the first trace step that matched a flow not installed by vswitchctl, or None."""
-        walk = outcome.walk
-        ends = [*walk.reached.values(), *walk.ends] if outcome.delivered else walk.ends
+        walk = leg.walk
+        ends = [*walk.reached.values(), *walk.ends] if leg.arrives else walk.ends
         for end in ends:
             for number in walk.way_to(end):
                 if walk.steps[number].priority is not None and self._judge.owner(walk.steps[number]) is None:
@@ -811,14 +812,26 @@ def _at_intervals(steps: Iterable[None]) -> Iterator[None]:
             report_at = time.monotonic() + PROGRESS_INTERVAL
 
 
-def _deciding_step(outcome: _TraceOutcome) -> int | None:
+def _find_fault(transcript: Transcript) -> HealthView | None:
+    """Return the fault that stops a conversation, unless the flows alone lose one of its packets."""
+    legs = [transcript.loss] if transcript.loss else [*transcript.requests, *transcript.replies]
+    return next((leg.switching.loss.fault for leg in legs if leg.switching.loss), None)
+
+
+def _describe_leg(leg: Leg, sentence: str) -> str:
+    if leg.sent.title:
+        return f"{leg.sent.title} is lost: {sentence}"
+    return f"the reply does not come back: {sentence}" if leg.sent.answers else sentence
+
+
+def _deciding_step(leg: Leg) -> int | None:
     """Return the deciding step of a trace, or else its last step, unless a mirror port dropped the packet."""
-    if outcome.decision.decided is not None:
-        return outcome.decision.decided
-    is_dropped_by_mirror = not outcome.delivered and outcome.walk.mirror_ports
-    if is_dropped_by_mirror or not outcome.walk.steps:
+    if leg.switching.decided is not None:
+        return leg.switching.decided
+    is_dropped_by_mirror = not leg.arrives and leg.walk.mirror_ports
+    if is_dropped_by_mirror or not leg.walk.steps:
         return None
-    return len(outcome.walk.steps) - 1
+    return len(leg.walk.steps) - 1
 
 
 def _is_translated_correctly(walk: Walk, path: NatPath, *, is_shared_lan: bool) -> bool:

@@ -1,10 +1,11 @@
-"""Explain how a router forwards or drops a traced packet."""
+"""Explain how a router forwards or drops a traced packet, and doubt what it only remembers."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
 
+from openflow_apps.routing.next_hop import REACHABLE, REACHABLE_TIMEOUT, STALE
 from openflow_apps.routing.undeclared import UNJUDGED
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.feature_hooks import (
@@ -12,8 +13,11 @@ from vswitchctl.diagnostics.tracing.feature_hooks import (
     StageSteps,
     TraceHooks,
 )
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.legs import Leg, Objection
 from vswitchctl.diagnostics.tracing.stages.branch import leads_to
 from vswitchctl.diagnostics.tracing.stages.context import Context
+from vswitchctl.diagnostics.tracing.unresolved import unresolved_address
 from vswitchctl.diagnostics.tracing.verdict import answers_echo
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.open_networks import Origin
@@ -27,10 +31,12 @@ from vswitchctl.pipeline.tables import (
     CT_TO,
     FLOATING,
     FLOATING_KNOWN,
+    FLOATING_LEARNED,
     L2_LOOKUP,
     MTU,
     NAT_IN,
     NEIGHBOUR,
+    OUTER_LEARNED,
     ROUTE,
 )
 from vswitchctl.topology.queries.routing import router_of
@@ -205,7 +211,37 @@ def _explain_too_large(drop: Drop) -> Decision:
     return Decision("rejected", f"{problem}, so the gateway sends an ICMP error to {sender}", last)
 
 
+def _doubt_memory(hosts: Hosts, request: Leg) -> Objection | None:
+    """Leave the verdict open unless the router has recently heard from an address that the file lacks.
+
+    A stale entry stays for hours after its machine has lost the address. Next hops have their own probes.
+    """
+    if request.verdict != "delivered":
+        return None
+    walk = request.walk
+    receiver = request.sent.sender.topology.interface(request.end)
+    for number in walk.way_to(walk.reached[request.end]):
+        step = walk.steps[number]
+        if step.table not in (FLOATING_LEARNED.id, OUTER_LEARNED.id) or step.priority == REACHABLE:
+            continue
+        address = unresolved_address(walk, number, request.frame.fields)
+        if receiver is not None and address in receiver.bare_ips:
+            continue
+        if step.priority == STALE:
+            return request.leave_open(
+                f"the gateway sends it to {request.end}, but has not heard from {address} for over "
+                f"{REACHABLE_TIMEOUT} s, and will ask again when real traffic is sent to that address"
+            )
+        if step.table == OUTER_LEARNED.id:
+            return request.leave_open(
+                f"it leaves through {request.end}, but the gateway has not yet learned the MAC address of "
+                f"neighbour {address}, and will ask when real traffic is sent to that address"
+            )
+    return None
+
+
 HOOKS = TraceHooks(
+    receive=_doubt_memory,
     stages=(StageDefinition("router", (ROUTE, MTU, NEIGHBOUR, FLOATING, FLOATING_KNOWN), _router_stages),),
     drops={
         ROUTE.id: _explain_unrouted,

@@ -2,6 +2,10 @@
 
 An ordinary host asks a member to store its address. A member moves its database server, and its daemon stores
 the address as soon as the database has a quorum.
+
+A *hint* is the new IP address of a member, which the user has given and the cluster has yet to store. A
+*stray* is an address in the Raft log that is neither a member's stored one nor its new one, and so stems from
+a mistyped hint of an earlier run.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ import pytest
 
 from tests.support.samples.separate_acls import lan
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER
+from vswitchctl.diagnostics.tracing.legs import Sending
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import Walker
 from vswitchctl.diagnostics.verification.batches import Batches
@@ -40,9 +42,8 @@ def test_a_flood_to_thousands_of_ports_is_traced_whole() -> None:
 def test_a_loop_does_not_prove_isolation() -> None:
     matrix = Expectations(lan())
     proof = _Proof(Mock(), Mock(names=HostNames({}, {}, {}, {})), Stored(lan(), 1, {}), matrix, 1)
-    trace = proof._counted(
-        "a:i", proof._follow(Mock(end="a:i", bridge="br", port=1), None, Packet({}), PathChoice())
-    )
+    sent = Sending(Mock(end="a:i", bridge="br", port=1), Packet({}), "", ANY_RECEIVER)
+    trace = proof._counted("a:i", proof._follow(sent, PathChoice()))
     errors: list[Exception] = []
     batches = Batches(lambda _: ["1"], errors.append, limit=1000)
     list(batches.run([trace]))

@@ -14,7 +14,7 @@ from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.cli.plan_text import traffic_lines
 from vswitchctl.compiler.wiring import compile_wiring
 from vswitchctl.diagnostics.tracing.emulation import predict_way
-from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Exit, Walk
+from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Egress, Walk
 from vswitchctl.drivers.netlink.spared_probes import gateways_of_programs, spared_probes_programs
 from vswitchctl.errors import Conflict
 from vswitchctl.features.links.plan import refuse_without_netem
@@ -175,10 +175,10 @@ def test_the_bounds_cover_combinations_that_were_not_traced():
         walk = Walk(steps=[SimpleNamespace(bridge=bridge, match="") for bridge in "abc"], before=[-1, 0, 1])
         walk.choices = {0: Choice("a", 2), 1: Choice("b", 2)}
         walk.crossings = {
-            1: Crossing(Exit("a", first, 0, 0, ""), "b", 9),
-            2: Crossing(Exit("b", second, 1, 0, ""), "c", 9),
+            1: Crossing(Egress("a", first, 0, 0, ""), "b", 9),
+            2: Crossing(Egress("b", second, 1, 0, ""), "c", 9),
         }
-        return walk, Exit("c", 9, 2, 0, "")
+        return walk, Egress("c", 9, 2, 0, "")
 
     source = SimpleNamespace(topology=topology, bridge="a", port=9, end="")
     predicted = predict_way(names, source, "", [traced(1, 2), traced(2, 1)])
@@ -206,7 +206,7 @@ def test_the_predicted_rate_includes_the_limits_of_the_endpoints(values, source,
     names = SimpleNamespace(port_owners={("a", 1): "link"}, links={"link": link}, port_peers={})
     walk = Walk(steps=[SimpleNamespace(bridge="a", match="")], before=[-1])
     sender = SimpleNamespace(topology=topology, bridge="a", port=9, end=source)
-    predicted = predict_way(names, sender, to, [(walk, Exit("a", 1, 0, 0, ""))])
+    predicted = predict_way(names, sender, to, [(walk, Egress("a", 1, 0, 0, ""))])
     assert (predicted and (predicted.min_rate, predicted.max_rate)) == (rate and (rate, rate))
 
 

@@ -37,13 +37,17 @@ def list_conditions(hosts: Hosts, walk: Walk, packet: Packet, numbers: Sequence[
 
 
 def _tells_apart(hosts: Hosts, step: TraceStep, name: str) -> bool:
-    """Check whether a flow that can win a lookup matches only some of the values that a sender may choose."""
+    """Check whether a flow that can win a lookup matches only some of the values that a sender may choose.
+
+    `fixed` has the bits that are 1 in every such value. A flow that demands a 0 in one of them matches none,
+    and a flow whose mask has no other bits matches all. Any other flow on this field tells them apart.
+    """
     wanted = ALL_FIELDS[name].header & FIELD_ID_BITS
     fixed = 0 if name == "ipv6_label" else _EPHEMERAL
     for flow in hosts.apps.flows(step.bridge):
         if table_id(flow.key) != step.table or priority(flow.key) < (step.priority or 0):
             continue
-        for field, value, mask in oxm_fields(flow.key[3:]):
+        for field, value, mask in oxm_fields(flow.key[3:]):  # The match follows the table and the priority.
             is_possible = value & fixed == mask & fixed
             if field == wanted and is_possible and mask & ~fixed:
                 return True

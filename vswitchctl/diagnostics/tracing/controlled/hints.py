@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.app_lines import normal_match
@@ -73,6 +74,7 @@ def _other_flows(hosts: Hosts, walk: Walk, number: int, *, arrives: bool, is_las
         yield from _sent_in_vain(hosts, step, packet, walk.packet_ins[number].sent)
     yield from _shadowed(hosts, step, packet, arrives=arrives)
     if is_last and not arrives:
+        yield from islice(_vanished(hosts, step, packet), MAX_OF_A_KIND)
         yield from _wrong_turn(hosts, walk, number)
         yield from _unmatched(hosts, walk, step, packet)
 
@@ -136,6 +138,21 @@ def _sent_in_vain(
             yield _Hint(f"{flow} has expired, was deleted or was never added", message.lines)
         return
     yield from others[:MAX_OF_A_KIND]
+
+
+def _vanished(hosts: Hosts, step: TraceStep, packet: KnownFields) -> Iterator[_Hint]:
+    """Name the flows that the app has sent and that would win, but that the bridge no longer has."""
+    rejected = [read_flow_mod(message) for message in hosts.apps.rejected(step.bridge)]
+    lowest = -1 if step.priority is None else step.priority
+    for sent_at, request, lines in hosts.apps.record.list_added(step.bridge):
+        would_win = request.table == step.table and request.priority > lowest
+        if not would_win or request in rejected or not _may_match(request, packet):
+            continue
+        present = hosts.apps.similar_flows(step._replace(match=request.match, priority=request.priority))
+        if all(normal_match(flow.match) != normal_match(request.match) for flow in present):
+            words = foreign_match_words(request.match, hosts.names.of_bridge(step.bridge))
+            flow = f"a flow that the app sent to {step.bridge} {hosts.apps.describe_age(sent_at)}"
+            yield _Hint(f"{flow} has expired or was deleted: {words}", lines)
 
 
 def _differences(flow: CountedFlow, packet: KnownFields) -> list[int]:

@@ -45,9 +45,10 @@ def find_observation(
     macs = (fields["dl_dst"] + fields["dl_src"]).replace(":", "")
     recent = apps.record.ask_about(bridge, list[PacketIn], "packet-ins", port, macs) or []
 
-    def relevance(packet_in: PacketIn) -> tuple[bool, float]:
+    def relevance(packet_in: PacketIn) -> tuple[bool, bool, float]:
         is_finished = bool(packet_in.returns or packet_in.exception)
-        return is_finished or packet_in.time < apps.now - HANDLING_TIME, packet_in.time
+        is_telling = is_finished or packet_in.time < apps.now - HANDLING_TIME
+        return is_telling, not packet_in.is_forgotten, packet_in.time
 
     for packet_in in sorted(recent, key=relevance, reverse=True):
         with suppress(UserError, *PROTOCOL_ERRORS):  # A malformed frame is not like the traced one.
@@ -101,6 +102,8 @@ def carry_over(traced: Headers, seen: Headers, sent: Headers, *, may_answer: boo
 
 def describe_outcome(packet_in: PacketIn, *, is_busy: bool) -> str:
     """Say what became of a packet-in that the trace cannot follow any further."""
+    if packet_in.is_forgotten and not packet_in.exception:
+        return "the app has sent so many messages since then that its record has forgotten the outcome"
     deeds = list(without_duplicates(filter(None, map(_describe_message, packet_in.sent))))[-MAX_DEEDS:]
     if packet_in.exception:
         deeds.append(f"raised {packet_in.exception}")

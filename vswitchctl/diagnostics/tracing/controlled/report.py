@@ -3,28 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from ipaddress import ip_address
+from contextlib import suppress
+from typing import Any
 
-from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.controlled.apps import PACKET_OUT
 from vswitchctl.diagnostics.tracing.controlled.assumptions import list_conditions
 from vswitchctl.diagnostics.tracing.controlled.hints import list_blocked_ports, list_hints, list_used
 from vswitchctl.diagnostics.tracing.controlled.packet_ins import describe_outcome
 from vswitchctl.diagnostics.tracing.controlled.walker import find_loop
-from vswitchctl.diagnostics.tracing.decision import Decision
+from vswitchctl.diagnostics.tracing.decision import Decision, Destination
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.legs import ARRIVED, Leg
 from vswitchctl.diagnostics.tracing.losses import Losses
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
-from vswitchctl.diagnostics.tracing.verdict import Destination
 from vswitchctl.diagnostics.tracing.walk import Ending, Stop, Walk
-from vswitchctl.model.views.trace import Hop, Way
+from vswitchctl.model.document.controllers import NO_CONTROLLER
+from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline.foreign_descriptions import foreign_action_words, foreign_match_words
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.runtime.app_lines import lines_suffix
 from vswitchctl.runtime.grouping import without_duplicates
-from vswitchctl.topology.queries.controllers import controlled_ends
+from vswitchctl.topology.queries.controllers import controlled_bridges, controlled_ends
+
+STORM_RATE = 200
+"""More packet-ins per second than this come from a storm or a load test, and displace other packets."""
 
 _AT_CONTROLLER = (Ending.RAISED, Ending.HANDLED, Ending.UNOBSERVED, Ending.CONTROLLER)
 
@@ -98,13 +102,17 @@ def judge_stops(
 def _describe_controller(hosts: Hosts, walk: Walk, stop: Stop) -> str:
     """Continue a sentence that ends with the controller."""
     bridge = walk.steps[stop.step].bridge
-    state = hosts.apps.state(bridge)
-    hangs = "".join(f"; {hang}" for hang in state.hangs)
+    for fault in hosts.faults.of(hosts.host_of(bridge) or hosts.names.host).all:
+        if fault.condition == NO_CONTROLLER and fault.name == bridge:
+            return f", but {fault.reason}. {fault.remedy}"
+    troubles = "".join(f"; {trouble}" for trouble in _list_troubles(hosts, bridge))
     if packet_in := walk.packet_ins.get(stop.step):
-        outcome = describe_outcome(packet_in, is_busy=state.is_busy)
-        return f"; the last such packet came {hosts.apps.describe_age(packet_in.time)}, and {outcome}{hangs}"
+        outcome = describe_outcome(packet_in, is_busy=hosts.apps.state(bridge).is_busy)
+        return (
+            f"; the last such packet came {hosts.apps.describe_age(packet_in.time)}, and {outcome}{troubles}"
+        )
     if stop.ending is Ending.UNOBSERVED:
-        return hangs or ", which has not had such a packet recently"
+        return troubles or ", which has not had such a packet recently"
     if host := hosts.host_of(bridge):
         return f"; to see what an app did with it, trace again with --host {host}"
     advice = f"if you expected another flow to match, run: vswitchctl flows {bridge}"
@@ -150,62 +158,74 @@ def _describe_loop(walk: Walk, loop: Sequence[int]) -> str:
     return f"circles in a loop through the bridges {', '.join(walk.steps[step].bridge for step in loop)}"
 
 
-def check_reply(way: Way, client: str, request: Packet, reply: Packet) -> Way:
-    """Correct the path of a reply that arrives with other addresses or ports than its request had."""
-    if mismatch := _find_reply_mismatch(request, reply):
-        return way.model_copy(update={"verdict": "elsewhere", "sentence": f"it reaches {client} {mismatch}"})
-    replier, _ = reply.addresses
-    if address_of(replier) == address_of(request.addresses[1]):
-        return way
-    hint = f"the reply comes from the address {replier}, which ping accepts, but TCP would not"
-    return way.model_copy(update={"hints": (*way.hints, hint)})
+def list_copy_remarks(hosts: Hosts, leg: Leg, shown_steps: Sequence[int]) -> Iterator[str]:
+    """Yield what happens on the controller's bridges beside the path that is shown."""
+    loop = find_loop(leg.walk)
+    if loop and (leg.switching.verdict != "dropped" or max(loop) not in shown_steps[-1:]):
+        yield f"a copy {_describe_loop(leg.walk, loop)}"
+    if leg.switching.verdict in ARRIVED:
+        yield from _describe_meters(hosts, leg.walk, shown_steps)
 
 
-def _find_reply_mismatch(request: Packet, reply: Packet) -> str:
-    """Describe the header for which the sender of a request ignores the reply, or return ''."""
-    sent, received = request.connection, reply.connection
-    if sent is None or received is None:
-        return ""
-    comparisons: dict[str, tuple[object, object]] = {
-        "for the address": (ip_address(received.destination), ip_address(sent.source)),
-    }
-    if sent.protocol in PORT_PROTOCOLS:  # `ping` accepts a reply from any address.
-        comparisons["from the address"] = ip_address(received.source), ip_address(sent.destination)
-        comparisons["from port"] = int(received.source_port, 0), int(sent.destination_port, 0)
-        comparisons["for port"] = int(received.destination_port, 0), int(sent.source_port, 0)
-    for words, (actual, expected) in comparisons.items():
-        if actual != expected:
-            return f"{words} {actual} instead of {expected}"
-    return ""
-
-
-def with_other_copies(way: Way, hosts: Hosts, walk: Walk, shown_steps: Sequence[int], packet: Packet) -> Way:
-    """Add what happens on the controller's bridges beside the path that `way` describes."""
+def describe_copies(hosts: Hosts, leg: Leg, shown_steps: Sequence[int]) -> dict[str, Any]:
+    """Return the fields of a `Way` that only the bridges of a controller fill."""
+    walk = leg.walk
     shown = {walk.controlled.get(number) for number in shown_steps}
     others = [step for step in without_duplicates(walk.controlled.values()) if step not in shown]
-    ignoring = {stop.receiver for stop in walk.stops if stop.receiver}
-    loop = find_loop(walk)
-    is_loop_untold = loop and (way.verdict != "dropped" or max(loop) not in shown_steps[-1:])
-    remarks = [f"a copy {_describe_loop(walk, loop)}"] if is_loop_untold else []
-    arrives = way.verdict in ("delivered", "answered")
-    if arrives:
-        remarks += _describe_meters(hosts, walk, shown_steps)
+    arrives = leg.switching.verdict in ARRIVED
     # Any copy could have arrived if an assumption were wrong.
-    conditions = list_conditions(hosts, walk, packet, shown_steps if arrives else list(walk.controlled))
-    ends_unobserved = any(
-        stop.ending is Ending.UNOBSERVED and stop.step in shown_steps[-1:] for stop in walk.stops
+    conditions = list_conditions(
+        hosts, walk, leg.sent.packet, shown_steps if arrives else list(walk.controlled)
     )
-    update = {
-        "sentence": "; ".join([way.sentence, *remarks]),
-        "reached": tuple(sorted(ignoring.union(way.reached))),
+    hints = [*list_hints(hosts, walk, shown_steps, arrives=arrives), *_list_other_repliers(leg)]
+    unobserved = [
+        stop for stop in walk.stops if stop.ending is Ending.UNOBSERVED and stop.step in shown_steps[-1:]
+    ]
+    return {
         "other_hops": tuple(controlled_hop(hosts, step) for step in others),
         "to_controller": bool(walk.packet_ins) or any(stop.ending in _AT_CONTROLLER for stop in walk.stops),
-        "loop": tuple(walk.steps[step].bridge for step in loop),
-        "conditions": without_duplicates(conditions),
-        "hints": without_duplicates(list_hints(hosts, walk, shown_steps, arrives=arrives)),
-        "unobserved": ends_unobserved and not arrives and not hosts.apps.state(way.hops[-1].bridge).hangs,
+        "loop": tuple(walk.steps[step].bridge for step in find_loop(walk)),
+        "conditions": without_duplicates((*conditions, *leg.conditions)),
+        "hints": without_duplicates(hints),
+        "unobserved": bool(unobserved)
+        and not arrives
+        and not _list_troubles(hosts, walk.steps[unobserved[0].step].bridge),
     }
-    return way.model_copy(update=update)
+
+
+def _list_other_repliers(leg: Leg) -> Iterator[str]:
+    if leg.sent.answers is not None and leg.verdict == "delivered":
+        replier, _ = leg.frame.addresses
+        _, asked = leg.sent.answers.sent.packet.addresses
+        if address_of(replier) != address_of(asked):
+            yield f"the reply comes from the address {replier}, which ping accepts, but TCP would not"
+
+
+def _list_troubles(hosts: Hosts, bridge: str) -> list[str]:
+    """Return what keeps an app from handling packets, so that sending one more would show nothing."""
+    state = hosts.apps.state(bridge)
+    troubles = [str(hang) for hang in state.hangs]
+    if state.packet_ins_per_second >= STORM_RATE:
+        storm = f"the app gets {state.packet_ins_per_second} packet-ins per second"
+        if loop := _find_wired_loop(hosts, bridge):
+            storm += f", so broadcasts probably circle in the loop through the bridges {', '.join(loop)}"
+        troubles.append(storm)
+    return troubles
+
+
+def _find_wired_loop(hosts: Hosts, bridge: str) -> list[str]:
+    """Return the bridges of a loop that a flood from this one can reach."""
+    import networkx as nx
+
+    topology = hosts.names.topology(hosts.names.bridge(bridge).owner.topology).topology
+    bridges = controlled_bridges(topology)
+    graph: nx.MultiGraph = nx.MultiGraph(
+        [link.ends for link in topology.links if set(link.ends) <= bridges.keys()]
+    )
+    graph.add_node(bridge)
+    with suppress(nx.NetworkXNoCycle):
+        return [first for first, *_ in nx.find_cycle(graph, bridge)]
+    return []
 
 
 def _describe_meters(hosts: Hosts, walk: Walk, shown_steps: Sequence[int]) -> Iterator[str]:

@@ -22,16 +22,14 @@ from vswitchctl.diagnostics.tracing.losses import Losses
 from vswitchctl.diagnostics.tracing.namespace_state import has_address
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.path import PendingTrace, Walker
-from vswitchctl.diagnostics.tracing.translations import TRANSLATED_FIELDS
-from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Ending, Exit, Stop, Walk
+from vswitchctl.diagnostics.tracing.translations import ADDRESS_FIELDS
+from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Egress, Ending, Stop, Walk
 from vswitchctl.errors import UserError
 from vswitchctl.pipeline.controller_trace import Handling, parse_handling
 from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.pipeline.trace_text import Output, TraceStep, flow_text
 from vswitchctl.runtime.app_record import Message
 from vswitchctl.runtime.differences import only_keys, without_keys
-
-ADDRESS_FIELDS = TRANSLATED_FIELDS | {"ipv6_src", "ipv6_dst"}
 
 _HASHED = 1 << 16
 """A select group takes the hash 0 for a packet that has none yet."""
@@ -44,7 +42,7 @@ class ControllerWalker(Walker):
     """A `Walker` that does not stop at the bridges of a controller."""
 
     def __init__(self, hosts: Hosts, source: Sender, *arguments: Any) -> None:
-        super().__init__(hosts.appctl, hosts.names, *arguments)
+        super().__init__(hosts.appctl, hosts.names, *arguments, datapath_ports=hosts.datapath_ports)
         self._hosts = hosts
         self._source_end = source.end
         self._topology = source.topology
@@ -53,7 +51,7 @@ class ControllerWalker(Walker):
         self._replayed = set[float]()
 
     def _ends_at(self, bridge: str) -> bool:
-        return bridge in self._names.controlled and not self._hosts.datapath_ports(bridge)
+        return bridge in self._names.controlled and not self._hosts.may_enter(bridge)
 
     def _process_trace(self, pending: PendingTrace, text: str) -> None:
         if pending.bridge not in self._names.controlled:
@@ -72,12 +70,12 @@ class ControllerWalker(Walker):
     def _follow_handling(self, pending: PendingTrace, handling: Handling, last: int, in_port: str) -> None:
         if handling.to_controller or "tcp_flags" in handling.examined:
             self._hosts.apps.may_read_flags = True
-        ports = self._hosts.datapath_ports(pending.bridge)
+        ports = {number: port for port, number in self._hosts.datapath_ports(pending.bridge).items()}
         copies = [
             (ports.get(port, 0), fields) for port, fields in handling.copies if ports.get(port) != _LOCAL
         ]
         for port, fields in copies:
-            self._follow_copy(Exit(pending.bridge, port, last, tag=0, destination=""), fields)
+            self._follow_copy(Egress(pending.bridge, port, last, tag=0, destination=""), fields)
         if handling.unknown:
             self._stop(Ending.UNKNOWN, last, f"the action {handling.unknown}")
         elif handling.to_controller:
@@ -154,7 +152,7 @@ class ControllerWalker(Walker):
             walk.choices[last] = Choice(pending.bridge, handling.hashes, tuple(handling.steps))
         return last
 
-    def _follow_copy(self, exit_: Exit, fields: dict[str, str]) -> None:
+    def _follow_copy(self, exit_: Egress, fields: dict[str, str]) -> None:
         end = self._names.port_peers.get((exit_.bridge, exit_.port))
         if end is None:
             self._stop(Ending.UNKNOWN, exit_.step, "a port that the topology does not declare")
@@ -199,7 +197,7 @@ class ControllerWalker(Walker):
         target = fields.get("arp_tpa") or fields.get("nd_target")
         return "" if target == wanted else f"the target address {target}"
 
-    def _cross_link(self, exit_: Exit, bridge: str, fields: dict[str, str]) -> None:
+    def _cross_link(self, exit_: Egress, bridge: str, fields: dict[str, str]) -> None:
         port = self._find_peer_port(Output(exit_.bridge, exit_.port, None, exit_.step), bridge)
         if port is None:
             self._stop(Ending.DROPPED, exit_.step, f"the link has no port on bridge {bridge}")

@@ -1,0 +1,195 @@
+"""Find the endpoint for which a traced packet is meant, and the places where it counts as delivered."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import ip_address, ip_interface
+from typing import NamedTuple
+
+from vswitchctl.diagnostics.flows.learned_addresses import is_resolved
+from vswitchctl.diagnostics.flows.packet_fields import Headers
+from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER, Destination
+from vswitchctl.diagnostics.tracing.entry import Sender
+from vswitchctl.diagnostics.tracing.feature_hooks import traced_services
+from vswitchctl.diagnostics.tracing.first_hop import group_mac
+from vswitchctl.diagnostics.tracing.hosts import Hosts
+from vswitchctl.diagnostics.tracing.lan_entry import is_for_nat
+from vswitchctl.diagnostics.tracing.namespace_state import has_address
+from vswitchctl.diagnostics.tracing.nat_targets import VirtualTarget, find_traced_target, find_virtual_target
+from vswitchctl.diagnostics.tracing.packet import Packet, address_of
+from vswitchctl.diagnostics.tracing.walk import Walk
+from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.document.nodes import LinuxBridge
+from vswitchctl.model.views.trace import TraceRequest
+from vswitchctl.pipeline.tables import FLOOD, ROUTE
+from vswitchctl.topology.queries.dhcp import link_local_address
+from vswitchctl.topology.queries.routing import is_routed, router_of
+from vswitchctl.topology.queries.virtual_ips import possible_holders
+
+
+class Addressee(NamedTuple):
+    """The endpoint that a request names, or else the `holders` that can have the `virtual_ip` it names."""
+
+    endpoint: Sender | None
+    virtual_ip: str = ""
+    holders: frozenset[str] = frozenset()
+
+
+def find_addressee(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Addressee:
+    endpoint = _find_destination(hosts, source, request, headers)
+    virtual = find_virtual_target(hosts, source, request, headers) or _find_virtual_ip(source, request.to)
+    holders = _locate_holders(hosts, source, virtual.holders)
+    # Only the trace can show which endpoint holds a virtual IP now.
+    return Addressee(None, virtual.address, holders) if holders else Addressee(endpoint)
+
+
+def choose_goal(source: Sender, addressee: Addressee, request: TraceRequest, packet: Packet) -> Destination:
+    """Return where a request must arrive."""
+    if addressee.holders:
+        return Destination(addressee.holders, end=True, floating=addressee.virtual_ip)
+    if request.to is None or group_mac(source, address_of(request.to)):
+        return ANY_RECEIVER
+    goal = goal_of(source, addressee.endpoint)
+    # NAT connects networks that no router connects.
+    return goal._replace(apart="") if is_for_nat(source, packet) else goal
+
+
+def goal_of(source: Sender, to: Sender | None) -> Destination:
+    """Return where a traced packet must arrive to count as delivered.
+
+    If the destination is a known endpoint, the packet must reach that endpoint or its Linux bridge.
+    Otherwise, reaching an uplink or a Linux bridge is enough.
+    """
+    if to is not None:
+        same_network = (to.topology.name, to.network) == (source.topology.name, source.network)
+        routers = router_of(source.topology)
+        same_router = (
+            to.topology.name == source.topology.name
+            and source.network in routers
+            and routers[source.network] == routers.get(to.network)
+        )
+        apart = "" if same_network or same_router else f"network {to.network}"
+        return Destination(frozenset({to.via or to.end}), end=True, apart=apart)
+    nodes = source.topology.nodes
+    uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
+    linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
+    return Destination(frozenset(uplinks | linux_bridges))
+
+
+def narrow_goal(
+    hosts: Hosts, walk: Walk, source: Sender, goal: Destination, address: str
+) -> tuple[Destination, str]:
+    """Decide where a packet must arrive to count as delivered, given only its destination IP.
+
+    For example, the packet may have to reach an uplink or the next hop of a route. The result also includes a
+    display name for the destination.
+    """
+    if any(service.endpoint(source.network) in walk.reached for service in traced_services()):
+        return ANY_RECEIVER, address
+    end = _find_taker(hosts, walk, source, address)
+    if end:
+        return Destination(frozenset({end})), end
+    routed = any(step.table == ROUTE.id for step in walk.steps)
+    other_endpoints = source.topology.endpoints().keys() - {source.end}
+    next_hops = walk.reached.keys() & other_endpoints
+    flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
+    if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
+        return Destination(frozenset(next_hops), is_next_hop=True), address
+    return goal, address
+
+
+def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
+    """Return the endpoint that takes a packet for `address`, if only the path can reveal it, or else ''.
+
+    The flows of a controller can give the packet an endpoint's address, as a load balancer does, and a
+    namespace can have undeclared addresses. The packet may also have passed NAT, or be an IPv6 packet from an
+    uplink, which a router does not translate.
+    """
+    topology = source.topology
+    has_passed_router = any(step.table == ROUTE.id for step in walk.steps)
+    for end, fields in walk.arrived.items():
+        interface = topology.interface(end)
+        if interface is None or end == source.end or not address_of(address):
+            continue
+        _, arrived_for = Packet(fields).addresses
+        if walk.reached[end] in walk.controlled and arrived_for in interface.bare_ips:
+            return end
+        is_addressed = not has_passed_router and fields.get("dl_dst") == topology.endpoint_mac(end)
+        if is_addressed and has_address(hosts, topology, end, arrived_for):
+            return end
+    if not walk.translations and source.is_endpoint:
+        return ""
+    version = 4 if walk.translations else 6
+    for end in walk.reached:
+        interface = topology.interface(end)
+        if interface is not None and address in _addresses(interface.ip, version):
+            return end
+    return ""
+
+
+def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
+    """Find the destination endpoint by name or by IP address, or return None.
+
+    An address is looked up among the NAT addresses and in the networks that the source can reach.
+    """
+    text = request.to or headers.get("nw_dst") or headers.get("ipv6_dst") or ""
+    try:
+        address = str(ip_address(text))
+    except ValueError:
+        if request.to is None:
+            return None
+        return hosts.find_endpoint(text)
+    nat_target = find_traced_target(hosts, source, address, request, headers)
+    if nat_target is not None:
+        return hosts.find_endpoint(nat_target)
+    version = ip_address(address).version
+    topology = source.topology
+    networks = [source.network, *other_networks_of_router(source)]
+    for network in networks:
+        for end, interface in topology.endpoints().items():
+            if interface.network != network:
+                continue
+            is_on_link = network == source.network and version == 6
+            link_local = [link_local_address(topology.endpoint_mac(end))] if is_on_link else []
+            if address in _addresses((*interface.ip, *link_local), version):
+                hosts.load_host_of(f"{topology.name}/{end}")
+                with suppress(UserError):  # Skip an endpoint that is currently disconnected.
+                    return hosts.find_endpoint(f"{topology.name}/{end}")
+    return None
+
+
+def _find_virtual_ip(source: Sender, text: str | None) -> VirtualTarget:
+    """Return the endpoints that share an address in the other networks of the sender's router, if any."""
+    address = address_of(text)
+    holders: list[str] = []
+    for network in other_networks_of_router(source) if address else ():
+        if not is_routed(source.topology.networks[network], address):
+            continue  # `allowed` may list any prefix, but the router seeks a holder only within the subnets.
+        if not is_resolved(source.topology, network, address):  # Other machines could have it too.
+            holders += possible_holders(source.topology, network, address)
+    return VirtualTarget(address, tuple(holders))
+
+
+def _locate_holders(hosts: Hosts, source: Sender, ends: Iterable[str]) -> frozenset[str]:
+    """Return the holders of a virtual IP. An endpoint on a Linux bridge is represented by that bridge."""
+    holders = set[str]()
+    for end in ends:
+        receiver = end
+        # If the lookup fails, for example because a host is down, use the endpoint's own name.
+        with suppress(UserError, Unreachable):
+            receiver = hosts.find_endpoint(f"{source.topology.name}/{end}").via or end
+        holders.add(receiver)
+    return frozenset(holders)
+
+
+def other_networks_of_router(source: Sender) -> list[str]:
+    """Return the networks of the sender's router, except the sender's own network."""
+    routers = router_of(source.topology)
+    own_router = routers.get(source.network)
+    return [name for name, router in routers.items() if router == own_router and name != source.network]
+
+
+def _addresses(texts: Iterable[str], version: int) -> list[str]:
+    addresses = (ip_interface(text).ip for text in texts)
+    return [str(address) for address in addresses if address.version == version]
