@@ -17,6 +17,7 @@ __all__ = ["surrounded"]
 
 SEEDS = (0, 1, 2, 3, 4, 5, 10)
 CHANGES = 5
+TRACES_PER_KIND = 50
 
 MAX_UNDECIDED = {
     "plan": 0.02,
@@ -58,6 +59,7 @@ def test_the_answers_agree_with_the_packets_of_many_changes(surrounded, tmp_path
         trial.collide_pings()
         trial.delete_rules_without_effect()
         trial.forward()
+        trial.disturb()
         trial.leak()
         destroy_all(surrounded)
         print(f"after seed {seed}: {dict(total.counts)}", flush=True)
@@ -66,12 +68,28 @@ def test_the_answers_agree_with_the_packets_of_many_changes(surrounded, tmp_path
         check_coverage(total)
 
 
+@pytest.mark.timeout(3600)
+def test_many_traces_agree_with_the_packets(surrounded, tmp_path, request):
+    """With `--soak`, this makes about 10,000 traces."""
+    options = request.config.option
+    total = Tally()
+    for seed in options.soak_seeds or range(100, 116 if options.soak else 101):
+        trial = Trial(surrounded, tmp_path / "random.json", seed, total, TRACES_PER_KIND)
+        trial.trace()
+        trial.disturb()
+        destroy_all(surrounded)
+        print(f"after seed {seed}: {dict(total.counts)}", flush=True)
+    assert not total.wrong, total.report()
+    assert total.counts["traces to an outside server"]
+
+
 def check_coverage(total: Tally) -> None:
     counts = total.counts
     assert 2 * counts["changes of a fate"] >= counts["changes"]
     assert 2 * counts["changes among several routers"] >= counts["changes"]
     assert counts["deleted rules"]
     assert counts["leaks"]
+    assert counts["traces to an outside server"]
     assert counts["packets that only a forwarder passes"]
     assert counts["packets with any_source"]
     assert counts["history answers"]

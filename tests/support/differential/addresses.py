@@ -49,6 +49,9 @@ class Outer(NamedTuple):
 WANS = (Outer("wan0", "198.51.100", "2001:db8:a"), Outer("wan1", "198.51.101", "2001:db8:b"))
 THROUGH_HOST = Outer("", "198.51.102", "2001:db8:c")
 
+ROUTED_BY_INTERNET = (*(f"{outer.ipv6}::/48" for outer in (*WANS, THROUGH_HOST)), "192.168.7.0/24")
+"""The internet can answer these inside addresses without NAT."""
+
 PEER_PREFIXES = (
     "0.0.0.0/0",
     "::/0",

@@ -9,8 +9,9 @@ from random import Random
 
 import httpx
 
-from tests.support.differential.addresses import HOST_ADDRESSES, THROUGH_HOST, WANS
-from tests.support.differential.draft import Document
+from tests.support.differential.addresses import ROUTED_BY_INTERNET, THROUGH_HOST, WANS
+from tests.support.differential.disturbances import without_stopped_endpoint
+from tests.support.differential.draft import Document, list_interfaces
 from tests.support.differential.layout import (
     INTERNET,
     OFFICE,
@@ -18,7 +19,9 @@ from tests.support.differential.layout import (
     find_bridge,
     is_ipv6,
     is_primary,
+    is_within,
     list_entrances,
+    list_networks_before,
     list_places,
 )
 from tests.support.differential.packets import (
@@ -35,7 +38,7 @@ _SOURCE_PORTS = cycle(range(61000, 65000))
 
 _ATTEMPTS = 3
 _CHANGED_TRACES = 4
-_NO_NEXT_HOP = ("has no route", "no declared endpoint")
+_NO_NEXT_HOP = ("has no route", "no declared endpoint", "is not currently connected")
 
 
 def _find_uplink(document: Document, packet: Packet) -> str:
@@ -66,18 +69,28 @@ def find_entry(document: Document, packet: Packet) -> dict[str, str]:
 
 
 def choose_traces(
-    document: Document, packets: Iterable[Packet], changed: Collection[Packet], fates: Fates, random: Random
+    document: Document,
+    packets: Iterable[Packet],
+    changed: Collection[Packet],
+    fates: Fates,
+    random: Random,
+    per_kind: int,
 ) -> list[Packet]:
-    """Return some changed packets, and one packet for each kind of sender, destination and fate."""
+    """Return some changed packets, and some for each kind of sender, destination and fate."""
     traceable = [packet for packet in packets if find_entry(document, packet)]
     chosen = sorted(set(changed).intersection(traceable))
     chosen = random.sample(chosen, min(_CHANGED_TRACES, len(chosen)))
     nat_addresses = {entrance.address for entrance in list_entrances(document)}
-    kinds = defaultdict[tuple[str, bool, bool], list[Packet]](list)
+    servers = {place.address for place in list_places(document) if place.is_outside}
+    kinds = defaultdict[tuple[str, bool, bool, bool], list[Packet]](list)
     for packet in traceable:
         origin = packet.source.namespace if packet.source.is_outside else ""
-        kinds[origin, packet.destination in nat_addresses, packet in fates].append(packet)
-    return chosen + [random.choice(some) for some in kinds.values()]
+        kinds[
+            origin, packet.destination in nat_addresses, packet.destination in servers, packet in fates
+        ].append(packet)
+    for some in kinds.values():
+        chosen += random.sample(some, min(per_kind, len(some)))
+    return chosen
 
 
 def judge_traces(
@@ -91,7 +104,7 @@ def judge_traces(
     balanced = find_balanced(document, packets)
     for packet in packets:
         if packet in balanced and packet in probed.fates:
-            response, real = _trace_and_send(http, document, protocol, packet)
+            response, real = _trace_and_send(http, without_stopped_endpoint(document), protocol, packet)
         else:
             response = _trace(http, document, protocol, packet, next(_SOURCE_PORTS))
             real = probed
@@ -130,45 +143,68 @@ def _judge_trace(
     receivers = [fate.receiver for fate in real.fates.get(packet, ())]
     if _is_undecided(view):
         tally.leave_undecided("trace")
+        tally.counts["traces that wait for real traffic"] += "when real traffic" in view["sentence"]
         return
     if response.is_client_error:
         is_right = not receivers and any(text in view["detail"] for text in _NO_NEXT_HOP)
     elif not view["delivered"]:
         is_right = not receivers
-    elif view.get("back") and not _ends_at_uplink(document, view):
+    elif view["to"].endswith(":eth0"):
         # The fates omit the connections of an endpoint to its own outside address.
         names = [receiver.namespace for receiver in receivers] or [packet.source.namespace]
         is_right = view["to"] in (f"{name}:eth0" for name in names)
-    elif view["forth"]["reached"] == ["linux"]:  # The trace ends at the Linux bridge.
-        is_right = all(find_bridge(document, receiver.namespace) == "linux" for receiver in receivers)
-    else:  # The packet has left the topology, and the file does not have the address of the host.
-        is_to_host = packet.destination in HOST_ADDRESSES
-        is_right = is_to_host or all(receiver.is_outside for receiver in receivers)
-        if protocol != "tcp" and _is_client(document, packet, view):
-            is_right = packet in real.arrivals
+    elif server := _find_server(document, packet, view):
+        is_right = receivers == [server]
+        tally.counts["traces to an outside server"] += 1
+    else:  # The verdict holds only if something answers, which no endpoint behind the exit may be.
+        is_right = all(_is_behind(document, receiver, view) for receiver in receivers)
+        is_right &= bool(receivers) or not _is_declared_behind(document, packet, view)
+        tally.counts["traces to nobody"] += not receivers
     said = view.get("sentence") or view["detail"]
     tally.judge("trace", is_right, f"'{said}' for {packet}, which {receivers} answer")
 
 
 def _is_undecided(view: Document) -> bool:
-    ways = filter(None, (view.get("forth"), view.get("back")))
+    ways = filter(None, (view.get("forth"), view.get("back"), view.get("obstacle")))
     return any(way["verdict"] == "unknown" for way in ways)
 
 
-def _ends_at_uplink(document: Document, view: Document) -> bool:
-    """Check whether a packet leaves for an outside address. Its traced reply assumes that a server exists."""
-    is_to_endpoint = view["to"].endswith(":eth0")
-    last = view["forth"]["reached"]
-    uplinks = {name for name, node in document["nodes"].items() if node["kind"] == "uplink"}
-    uplinks.update(f"{router}-exit" for router in document["routers"])
-    return not is_to_endpoint and bool(last) and uplinks.issuperset(last)
+def _list_exit_networks(document: Document, view: Document) -> set[str]:
+    """Return the networks of the uplinks or the Linux bridge through which a packet has left."""
+    networks = set()
+    for name in view["forth"]["reached"]:
+        node = document["nodes"].get(name)
+        if name.endswith("-exit"):
+            networks.add(f"{name.removesuffix('-exit')}-transit")
+        elif node is not None and "network" in node:
+            networks.add(node["network"])
+    return networks
 
 
-def _is_client(document: Document, packet: Packet, view: Document) -> bool:
-    """Check whether an endpoint's packet has left by an uplink behind which its destination certainly is."""
-    has_left = any(name.startswith("up-wan") for name in view["forth"]["reached"])
-    return (
-        has_left
-        and not packet.source.is_outside
-        and Place(INTERNET, packet.destination) in list_places(document)
-    )
+def _find_server(document: Document, packet: Packet, view: Document) -> Place | None:
+    """Return the outside server that gets a packet which has left, if it has a route for its answer."""
+    exits = _list_exit_networks(document, view) if "linux" not in view["forth"]["reached"] else set()
+    translations = [stage for stage in view["forth"]["stages"] if stage["kind"] == "nat"]
+    for place in list_places(document):
+        is_addressed = (
+            place.is_outside and place.address == packet.destination and not packet.source.is_outside
+        )
+        if not is_addressed or exits.isdisjoint(list_networks_before(document, place)):
+            continue
+        is_routed_back = any(is_within(packet.source.address, prefix) for prefix in ROUTED_BY_INTERNET)
+        if place.namespace == OFFICE or translations or is_routed_back:
+            return place
+    return None
+
+
+def _is_behind(document: Document, receiver: Place, view: Document) -> bool:
+    if view["forth"]["reached"] == ["linux"]:
+        return not receiver.is_outside and find_bridge(document, receiver.namespace) == "linux"
+    return receiver.is_outside
+
+
+def _is_declared_behind(document: Document, packet: Packet, view: Document) -> bool:
+    """Check whether the packet has left a network in which the file gives its address to an endpoint."""
+    exits = _list_exit_networks(document, view)
+    interfaces = (one for one in list_interfaces(document).values() if one["network"] in exits)
+    return any(text.partition("/")[0] == packet.destination for one in interfaces for text in one["ip"])

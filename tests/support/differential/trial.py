@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 
 from tests.support.daemon.stack import Stack
-from tests.support.differential import forwarding
+from tests.support.differential import disturbances, forwarding
 from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
 from tests.support.differential.changes import Version, list_changes
@@ -36,7 +36,10 @@ MAX_CONNECTIONS = 300
 class Trial:
     """The topology of one seed. Each public method is a step, whose wrong answers go to `tally`."""
 
-    def __init__(self, stack: Stack, file: Path, seed: int, tally: Tally | None = None) -> None:
+    def __init__(
+        self, stack: Stack, file: Path, seed: int, tally: Tally | None = None, traces_per_kind: int = 1
+    ) -> None:
+        self._traces_per_kind = traces_per_kind
         self.tally = tally or Tally()
         self._stack = stack
         self._file = file
@@ -80,7 +83,7 @@ class Trial:
         judge_verify(
             self._stack, self._document, self._protocol, self._probed, strays, self._random, self.tally
         )
-        self._trace(self._probed, self._changed)
+        self.trace()
 
     def hold_link(self) -> None:
         """Hold a link down, and judge what was said about its failure. One that matters is preferred."""
@@ -127,9 +130,7 @@ class Trial:
         random = Random(f"forwarder {self._seed}")
         any_source = (None, True, False)[self._seed % 3]
         document = forwarding.with_annex(self._document, random, any_source=any_source)
-        file = self._file.with_stem("annex")
-        file.write_text(json.dumps(document))
-        self._stack.apply(file)
+        self._apply_for_a_while("with a forwarder", document)
         packets = forwarding.list_annex_packets(document, self._protocol)
         for with_nat in (False, True):
             self.tally.step = f"seed {self._seed}, with a forwarder ({with_nat=})\n{json.dumps(document)}"
@@ -141,6 +142,35 @@ class Trial:
                 forwarding.judge_traces(http, document, self._protocol, probed.fates, self.tally)
         self._tell("after the forwarder")
         self._apply()
+
+    def disturb(self) -> None:
+        """Judge `trace` and `verify` where the flows are right, but the connection still fails."""
+        random = Random(f"disturbances {self._seed}")
+        document = disturbances.with_outbound_rules(self._document, random, self._protocol)
+        document = disturbances.with_stopped_endpoint(document, random)
+        self._apply_for_a_while("with a stopped endpoint and outbound rules", document)
+        running = disturbances.without_stopped_endpoint(document)
+        packets = list(list_packets(document, self._protocol))
+        sendable = [packet for packet in packets if packet.source.namespace != disturbances.STOPPED]
+        probed = probe(
+            running, self._protocol, sendable, AssertionAnswers(running, self._protocol).list_waiting
+        )
+        stopped = {
+            place.address for place in list_places(document) if place.namespace == disturbances.STOPPED
+        }
+        concerned = [packet for packet in packets if stopped & {packet.source.address, packet.destination}]
+        self._trace_some(document, packets, concerned, probed)
+        differences = self._stack.get("/topologies/random:verify")["differences"]
+        self.tally.judge("verify", not differences, f"finds differences: {differences[:2]}")
+
+        document = disturbances.with_virtual_ip(self._document, random)
+        self._apply_for_a_while("with a virtual IP", document)
+        disturbances.judge_lost_address(self._stack, document, self.tally)
+        self._tell("after the disturbances")
+        self._apply()
+
+    def trace(self) -> None:
+        self._trace(self._probed, self._changed)
 
     def leak(self) -> None:
         self._tell("with a leak")
@@ -182,6 +212,19 @@ class Trial:
         return [packet._replace(port=packet.port or self._random.choice(PORTS)) for packet in chosen]
 
     def _trace(self, probed: Probed, changed: list[Packet]) -> None:
-        packets = choose_traces(self._document, self._list_packets(), changed, probed.fates, self._random)
+        self._trace_some(self._document, self._list_packets(), changed, probed)
+
+    def _trace_some(
+        self, document: Document, packets: list[Packet], changed: list[Packet], probed: Probed
+    ) -> None:
+        # The number of traces must not change what the other steps choose.
+        random = Random(self._random.random())
+        chosen = choose_traces(document, packets, changed, probed.fates, random, self._traces_per_kind)
         with self._stack.http() as http:
-            judge_traces(http, self._document, self._protocol, packets, probed, self.tally)
+            judge_traces(http, document, self._protocol, chosen, probed, self.tally)
+
+    def _apply_for_a_while(self, step: str, document: Document) -> None:
+        self.tally.step = f"seed {self._seed}, {step}\n{json.dumps(document)}"
+        file = self._file.with_stem("annex")
+        file.write_text(json.dumps(document))
+        self._stack.apply(file)

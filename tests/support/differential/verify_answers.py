@@ -52,6 +52,7 @@ def judge_verify(
     view = _verify(stack, random.choice(managed))
     _judge_controlled(stack, document, tally)
     tally.judge("verify", not view["differences"], f"finds differences: {view['differences'][:2]}")
+    tally.judge("verify", view["proof"]["traces"] > 0, "traces nothing")
     faults = [*view["blocked"], *view["other_faults"]]
     tally.judge("verify", not faults, f"finds faults: {faults[:1]}")
     _judge_cells(view, document, protocol, probed.fates, tally)
@@ -172,6 +173,8 @@ def judge_leak(stack: Stack, document: Document, random: Random, tally: Tally) -
         else:
             raise AssertionError(f"the flow {match} does not leak to {receiver}")
     statuses = [result["status"] for result in _verify(stack, source.namespace)["isolation"]]
-    tally.judge("verify", "holds" not in statuses, f"isolation holds although {match} leaks")
+    tally.judge(
+        "verify", bool(statuses) and "holds" not in statuses, f"isolation holds although {match} leaks"
+    )
     tally.counts["leaks"] += 1
     stack.ofctl("--strict", "del-flows", bridge, match)
