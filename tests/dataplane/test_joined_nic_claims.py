@@ -19,7 +19,7 @@ from tests.support.database.joined_nic_hosts import DOMAIN, MAC, JoinedNicHost
 from tests.support.waiting import until
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.features.libvirt_networks.health_members import libvirt_network_faults
-from vswitchctl.hosts.recovery.dead_hosts import Verdict
+from vswitchctl.hosts.recovery.dead_hosts import Liveness
 from vswitchctl.intent.joined_nics.notes import LOCK, VETO, Note, veto_note
 from vswitchctl.model.document.placement import placement
 from vswitchctl.model.state.domains import ObservedDomains
@@ -248,10 +248,10 @@ def test_the_address_of_a_released_nic_stays_with_its_mac(cluster: Cluster, is_w
         assert f"vswitchctl vm release {DOMAIN}" in str(store.read()["site"].refused_nics["nodes/vm1-shop"])
     cluster.catch_up(cluster.member)
     with pytest.raises(Conflict, match="its host hv3 is not dead"):
-        release_vm(cluster.member, lambda _: Verdict(False, ""), "vm1")
+        release_vm(cluster.member, lambda _: Liveness(False, ""), "vm1")
     with pytest.raises(NotFound):
-        release_vm(cluster.member, lambda _: Verdict(True, ""), "vm9")
-    assert release_vm(cluster.member, lambda host: Verdict(host == "hv3", ""), "vm1").uuid == DOMAIN
+        release_vm(cluster.member, lambda _: Liveness(True, ""), "vm9")
+    assert release_vm(cluster.member, lambda host: Liveness(host == "hv3", ""), "vm1").uuid == DOMAIN
     cluster.member.prune_recoveries()
     cluster.catch_up(store)
     store.report_joined_nics(rebuilt)
@@ -266,7 +266,7 @@ def test_the_address_of_a_released_nic_stays_with_its_mac(cluster: Cluster, is_w
 def test_a_released_address_is_given_to_another_mac_last(cluster: Cluster) -> None:
     store, (released,) = cluster.hosts["hv2"].store, cluster.everywhere()[0][2][MAC].ip
     cluster.catch_up(cluster.member)
-    release_vm(cluster.member, lambda _: Verdict(True, ""), DOMAIN)
+    release_vm(cluster.member, lambda _: Liveness(True, ""), DOMAIN)
     nics = [
         JoiningNic("site", "web", "", f"new-{n}", f"new{n}", f"52:54:00:00:01:{n:02x}") for n in range(254)
     ]

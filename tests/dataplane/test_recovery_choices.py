@@ -11,7 +11,7 @@ from tests.support.database.clients import connect
 from tests.support.database.intent_server import unclustered_server
 from tests.support.waiting import until
 from vswitchctl.errors import Conflict
-from vswitchctl.hosts.recovery.dead_hosts import Verdict
+from vswitchctl.hosts.recovery.dead_hosts import Liveness
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.model.state.migrated_vms import CLUSTER, Arrival, Move
 from vswitchctl.topology.load import load_text
@@ -54,7 +54,7 @@ def test_a_vm_that_two_hosts_claim_stays_with_a_host_whose_daemon_is_stopped(ser
         member,
         member,
         witness=SimpleNamespace(observe=lambda host: sign_of_life),
-        dead_hosts=SimpleNamespace(is_member=True, judge=lambda host: Verdict(False, sign_of_life.evidence)),
+        dead_hosts=SimpleNamespace(is_member=True, judge=lambda host: Liveness(False, sign_of_life.evidence)),
         stopped_daemons=SimpleNamespace(find_departed=lambda host, domains: set(domains)),
         record_event=lambda event: None,
     )
@@ -71,9 +71,9 @@ def test_a_name_that_two_lost_vms_share_releases_neither(server, connect):
     member = connect()
     before = server.versions("Member")
     with pytest.raises(Conflict, match="several lost VMs"):
-        release_vm(member, lambda host: Verdict(True, ""), "twin")
+        release_vm(member, lambda host: Liveness(True, ""), "twin")
     assert server.versions("Member") == before
-    assert release_vm(member, lambda host: Verdict(host == "hv3", ""), "twin").uuid == "uuid-3"
+    assert release_vm(member, lambda host: Liveness(host == "hv3", ""), "twin").uuid == "uuid-3"
 
 
 def test_a_fresh_handover_is_not_sealed_together_with_an_old_one(server, connect):

@@ -92,7 +92,7 @@ VISIBLE: Final[dict[type, str]] = {
     trace.Prediction: "min_delay max_delay jitter min_rate max_rate min_loss max_loss",
     trace.Stage: "kind stops host bridge to_host vlan vni hops unmatched",
     trace.TraceView: "topology source delivered uncertain round_trip",
-    trace.Way: "bridge verdict decided states paths untraced_paths prediction missing_helper",
+    trace.TracedPath: "bridge verdict decided states paths untraced_paths prediction missing_helper",
     vms.NicView: (
         "mac type model source portgroup mtu link_up warning device bridge topology entity network status "
         "code addresses addresses_from"

@@ -10,7 +10,7 @@ from vswitchctl.cli.trace_prediction import describe_prediction
 from vswitchctl.runtime.app_lines import describe_lines
 
 if TYPE_CHECKING:
-    from vswitchctl.model.views.trace import Hop, Stage, TraceView, Way
+    from vswitchctl.model.views.trace import Hop, Stage, TracedPath, TraceView
 
 COLUMNS: Final = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
 
@@ -68,7 +68,7 @@ def _history_lines(view: TraceView) -> list[str]:
     return [_line("history", first), *(_line("", text) for text in others)]
 
 
-def _path_lines(way: Way) -> list[str]:
+def _path_lines(way: TracedPath) -> list[str]:
     """List the paths of equal cost, if there are several, after the copies of a packet that fails."""
     lines = []
     if way.verdict != "delivered" or way.loop:
@@ -99,7 +99,7 @@ def print_flows(view: TraceView) -> None:
             _print_path(title, way)
 
 
-def _print_path(title: str, way: Way) -> None:
+def _print_path(title: str, way: TracedPath) -> None:
     """Print the flows that a traced packet matches. Omit catch-all flows that only go to the next table."""
     print_lines(("", f"{title}: {way.packet}"))
     rows = []

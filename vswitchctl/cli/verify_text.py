@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.verification.reasons import Why
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Way
+from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Addressing
 
 if TYPE_CHECKING:
     from vswitchctl.model.views.verify import (
@@ -210,7 +210,7 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
     traceable = [
         index
         for index, why in enumerate(cell.why)
-        if why != Why.ADDRESS.value and view.traffic[index].way == Way.DIRECT.value
+        if why != Why.ADDRESS.value and view.traffic[index].way == Addressing.DIRECT.value
     ]
     # Traffic that is not IP has the version 0.
     ip_traffic = [index for index in traceable if view.traffic[index].version]
@@ -220,7 +220,7 @@ def _relevant_traffic(view: VerifyView, cell: CellView) -> list[int]:
 def _indirect_traffic(view: VerifyView, cell: CellView) -> list[int]:
     """Return the indexes of the traffic that passes only indirectly.
 
-    Such traffic arrives by another `Way`, although it is blocked between the primary addresses.
+    Such traffic arrives by another `Addressing`, although it is blocked between the primary addresses.
     """
     return [
         index
@@ -287,14 +287,14 @@ def _format_traffic(traffic: Sequence[TrafficView], indexes: Sequence[int]) -> s
     The suffix '(IPv4)' means that IPv6 was checked too, but is not in the list.
     """
     parts = []
-    for way in Way:
+    for way in Addressing:
         names = _format_traffic_names(traffic, indexes, way)
         if names:
             parts.append(f"{names} {WAY_WORDS[way]}" if way else names)
     return "; ".join(parts)
 
 
-def _format_traffic_names(traffic: Sequence[TrafficView], indexes: Sequence[int], way: Way) -> str:
+def _format_traffic_names(traffic: Sequence[TrafficView], indexes: Sequence[int], way: Addressing) -> str:
     """Name the traffic types at `indexes` that use `way`."""
     listed_versions: dict[str, list[int]] = {}
     for index in indexes:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from vswitchctl.model.state.link_verdicts import LinkVerdicts, Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import LinkVerdicts, PortVerdict, Symptom
 from vswitchctl.model.state.resources import DesiredState, PortKey
 from vswitchctl.reconcile.silent_uplinks import LanUplink
 from vswitchctl.runtime.time_scale import scaled
@@ -32,14 +32,14 @@ class LinkJudge:
         """The earliest monotonic time at which a verdict can change without an event, or None."""
 
     def judge(
-        self, down: Mapping[PortKey, bool], silent: Mapping[PortKey, Verdict], now: float
+        self, down: Mapping[PortKey, bool], silent: Mapping[PortKey, PortVerdict], now: float
     ) -> LinkVerdicts:
         """Return the verdicts on the ports.
 
         For each port without a carrier or a BFD session, `down` says whether it was up before. `silent` holds
         the uplinks at which the probes have located a fault.
         """
-        dead = dict.fromkeys(self._find_dead(down, now), Verdict(Symptom.DOWN))
+        dead = dict.fromkeys(self._find_dead(down, now), PortVerdict(Symptom.DOWN))
         return LinkVerdicts({**silent, **dead})
 
     def _find_dead(self, down: Mapping[PortKey, bool], now: float) -> list[PortKey]:

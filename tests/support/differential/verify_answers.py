@@ -29,7 +29,7 @@ from tests.support.differential.tally import Tally
 from tests.support.traffic.frames import socket_in
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.topology.queries.traffic_classes import Way, list_traffic_classes, with_other_ways
+from vswitchctl.topology.queries.traffic_classes import Addressing, list_traffic_classes, with_other_ways
 
 _UNUSED_ADDRESS = "198.18.0.1"
 
@@ -100,7 +100,7 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
     made = set()
     for packet, some in fates.items():
         for fate in some:
-            way = Way.DIRECT if packet.destination == fate.receiver.address else Way.NAT
+            way = Addressing.DIRECT if packet.destination == fate.receiver.address else Addressing.NAT
             ends = (packet.source, fate.receiver)
             version = 6 if is_ipv6(packet.destination) else 4
             if all(is_primary(document, end) for end in ends):
@@ -108,14 +108,14 @@ def _judge_cells(view: Any, document: Document, protocol: str, fates: Fates, tal
     names = ("icmp", "icmpv6") if protocol == "icmp" else (protocol,)
     numbers = [PROTOCOL_NUMBERS[name] for name in names]
     for pair, (index, kind) in product(permutations(topology.endpoints(), 2), enumerate(kinds)):
-        if kind.protocol not in numbers or kind.way not in (Way.DIRECT, Way.NAT):
+        if kind.protocol not in numbers or kind.way not in (Addressing.DIRECT, Addressing.NAT):
             continue
         spans = kind.ports or [(0, 0)]
         ports = [port for port in list_ports(protocol) if any(first <= port <= last for first, last in spans)]
         real = [(*pair, kind.way, kind.version, port) in made for port in ports]
         why = cells[pair]["why"][index] if pair in cells else "no cell"
         # One forwarded port makes its whole kind of traffic reachable.
-        for arrives in [any(real)] if kind.way is Way.NAT else real:
+        for arrives in [any(real)] if kind.way is Addressing.NAT else real:
             if why == "undecided":
                 tally.leave_undecided("verify")
             else:

@@ -10,7 +10,15 @@ import pytest
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, namespace, topology
 from vswitchctl.errors import UserError
-from vswitchctl.model.views.trace import DroppedPacket, Hop, LiveQuery, Stage, TraceRequest, TraceView, Way
+from vswitchctl.model.views.trace import (
+    DroppedPacket,
+    Hop,
+    LiveQuery,
+    Stage,
+    TracedPath,
+    TraceRequest,
+    TraceView,
+)
 
 
 def view(delivered: bool) -> TraceView:
@@ -28,7 +36,7 @@ def view(delivered: bool) -> TraceView:
         ),
     )
     sentence = "blocked by acl web rule 3 (web.yaml:31)"
-    way = Way(packet="tcp", bridge="br-a", verdict="blocked", sentence=sentence, hops=hops, decided=2)
+    way = TracedPath(packet="tcp", bridge="br-a", verdict="blocked", sentence=sentence, hops=hops, decided=2)
     return TraceView(source="a:eth0", to="b:eth0", sentence=sentence, delivered=delivered, forth=way)
 
 

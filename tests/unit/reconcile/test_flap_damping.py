@@ -8,7 +8,7 @@ import pytest
 
 from vswitchctl.model.state.flapping import LinkId
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.link_verdicts import LinkVerdicts, Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import LinkVerdicts, PortVerdict, Symptom
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsState, PortKey
 from vswitchctl.reconcile.flap_damping import LONG_OUTAGE, MAX_WAIT, MEMORY, MIN_WAIT, FlapDamping
 from vswitchctl.reconcile.passes import Pass
@@ -27,7 +27,7 @@ nodes:
 TO_2, TO_3, UPLINK = (PortKey("br-hv1", name) for name in ("to2", "to3", "eno1"))
 ENDS = {TO_2: ("br-hv1", "br-hv2"), TO_3: ("br-hv1", "br-hv3"), UPLINK: ("br-hv1", "rack-br-hv1")}
 BETWEEN_OTHERS = ("br-hv2", "br-hv3")
-DOWN = Verdict(Symptom.DOWN)
+DOWN = PortVerdict(Symptom.DOWN)
 
 
 class Host:
@@ -136,7 +136,7 @@ def test_of_two_flapping_paths_only_the_steadier_returns(host):
 
 
 def test_only_the_flapping_network_of_an_uplink_waits(host):
-    host.flap(UPLINK, 3, verdict=Verdict(Symptom.SILENT, frozenset({"web"})))
+    host.flap(UPLINK, 3, verdict=PortVerdict(Symptom.SILENT, frozenset({"web"})))
     assert not host.verdicts.is_usable(UPLINK, "web") and host.verdicts.is_usable(UPLINK, "db")
 
 

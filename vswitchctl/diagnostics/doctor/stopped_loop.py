@@ -16,7 +16,7 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.host_facts import HostFacts
 from vswitchctl.model.state.intent import Intent
-from vswitchctl.model.state.link_verdicts import LinkVerdicts, Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import LinkVerdicts, PortVerdict, Symptom
 from vswitchctl.model.state.resources import DesiredState, Facts, PortKey, ServiceSpec, parse_owner
 from vswitchctl.reconcile.passes import Outcome, Pass, Watcher
 from vswitchctl.reconcile.snapshot import Snapshot
@@ -85,7 +85,7 @@ class StoppedLoop:
             outcomes = {
                 name: Outcome(stored.generation, True, {}, {}) for name, stored in self._intent.items()
             }
-            verdicts = LinkVerdicts(dict.fromkeys(ovs.down, Verdict(Symptom.DOWN)))
+            verdicts = LinkVerdicts(dict.fromkeys(ovs.down, PortVerdict(Symptom.DOWN)))
             self._snapshot = Snapshot(Pass(outcomes=outcomes, desired=desired), verdicts=verdicts)
 
     def _find_tunnels(self, ports: set[PortKey]) -> dict[PortKey, tuple[str, str, str]]:

@@ -12,7 +12,7 @@ from vswitchctl.model.document.placement import is_switch
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
-from vswitchctl.model.state.link_verdicts import Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import PortVerdict, Symptom
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.health import Blockage, Health
 from vswitchctl.reconcile.handle import LoopHandle
@@ -38,7 +38,7 @@ def observe_uplinks(
                 ovs = read_switch(loop, stored, uplink.place)
                 fault = _observe_uplink(uplink, ovs, judge)
                 verdict = loop.snapshot().verdicts.by_port.get(uplink.device_port)
-                if verdict == Verdict(Symptom.SILENT) and fault.severity is not Health.DOWN:
+                if verdict == PortVerdict(Symptom.SILENT) and fault.severity is not Health.DOWN:
                     fault = _silent_uplink(stored, uplink)
                 yield fault._replace(source=uplink.source(stored))
 

@@ -9,7 +9,7 @@ from vswitchctl.diagnostics.tracing.emulation import predict_round_trip
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.legs import ARRIVED, Leg, Transcript
 from vswitchctl.diagnostics.tracing.ways import Report, join_ways
-from vswitchctl.model.views.trace import Prediction, TraceView, Way
+from vswitchctl.model.views.trace import Prediction, TracedPath, TraceView
 from vswitchctl.runtime.grouping import without_duplicates
 
 
@@ -105,7 +105,7 @@ def _list_conditions(transcript: Transcript, told: Sequence[Report]) -> list[str
     return conditions
 
 
-def _may_add_flows(way: Way) -> bool:
+def _may_add_flows(way: TracedPath) -> bool:
     actions = ",".join(",".join(hop.actions) for hop in way.hops + way.other_hops if hop.table.isdecimal())
     return way.to_controller or "learn(" in actions
 
@@ -119,7 +119,7 @@ def _list_hints(told: Sequence[Report]) -> Iterator[str]:
             yield f"{title} circles in a loop through the bridges {', '.join(report.way.loop)}"
 
 
-def _predict(request: Leg, forth: Way, back: Way | None) -> Prediction | None:
+def _predict(request: Leg, forth: TracedPath, back: TracedPath | None) -> Prediction | None:
     if back is not None:
         return predict_round_trip(forth.prediction, back.prediction)
     # Linux bridges alone carry a reply over the same links.

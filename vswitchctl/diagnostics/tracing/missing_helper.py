@@ -11,7 +11,7 @@ from vswitchctl.pipeline.cookies import is_ours
 
 
 def describe_missing_helper(hosts: Hosts, packet: Packet, walk: Walk) -> dict[str, str]:
-    """Return the fields of a `Way` with the note. The flows tell, because each host has its own setting."""
+    """Return the note as fields of a `TracedPath`. The flows tell, as each host has its own setting."""
     helpers = [
         helper for helper in HELPERS if packet.fields.get(f"{helper.protocol}_dst") == str(helper.port)
     ]

@@ -28,7 +28,7 @@ from vswitchctl.diagnostics.tracing.stages.summary import build_stages
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Egress, Walk
 from vswitchctl.model.document.links import link_name
-from vswitchctl.model.views.trace import EqualPath, Hop, Stage, Way
+from vswitchctl.model.views.trace import EqualPath, Hop, Stage, TracedPath
 from vswitchctl.pipeline.trace_text import flow_text
 from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.grouping import without_duplicates
@@ -71,11 +71,11 @@ class Report:
         return remarks
 
     @cached_property
-    def way(self) -> Way:
+    def way(self) -> TracedPath:
         leg = self.leg
         packet = leg.sent.packet
         fields = self._describe_switching() if leg.walk.steps else self._describe_without_flows()
-        return Way(
+        return TracedPath(
             packet=flow_text(packet.fields if packet.has_route else without_keys(packet.fields, ["dl_dst"])),
             sender=leg.sent.sender.end if leg.named_sender else None,
             verdict=leg.verdict,
@@ -195,7 +195,7 @@ class Report:
         return next((steps for steps in branches if decision.decided in steps), list(range(len(walk.steps))))
 
 
-def join_ways(ways: Sequence[Way]) -> Way:
+def join_ways(ways: Sequence[TracedPath]) -> TracedPath:
     """Return one path for a packet that a host passes from one router to the next."""
     first, *later = ways
     if not later:

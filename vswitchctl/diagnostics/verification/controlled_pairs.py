@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import Verdict, Why
+from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why
 from vswitchctl.model.entity_id import Section
 from vswitchctl.reachability.ranges import NOTHING
 from vswitchctl.reachability.services import services
@@ -15,7 +15,7 @@ from vswitchctl.topology.queries.forwarding_endpoints import find_controller
 _BY_MANAGED_BRIDGES: Final = frozenset({Why.RULE, Why.NO_RULE, Why.TENANT, Why.NETWORK})
 
 
-def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence[Verdict]:
+def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence[PairVerdict]:
     """Return the verdict on each kind of traffic, as far as it holds with every controller.
 
     An app can rewrite a packet and move it between its bridges. If it can reach both networks, a kind of
@@ -39,5 +39,5 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence
         else:  # An ACL passes only IP and ARP.
             may_pass = bool(passing) and not has_rules
         is_blocked = verdict.why is Why.ADDRESS or (verdict.why in _BY_MANAGED_BRIDGES and not may_pass)
-        known.append(verdict if is_blocked else Verdict(False, Why.UNDECIDED, Section.NODES.id(bridge)))
+        known.append(verdict if is_blocked else PairVerdict(False, Why.UNDECIDED, Section.NODES.id(bridge)))
     return known

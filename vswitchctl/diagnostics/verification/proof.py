@@ -95,8 +95,12 @@ from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import find_router, uplinks_of
-from vswitchctl.topology.queries.traffic_classes import Traffic, list_traffic_classes, with_other_ways
-from vswitchctl.topology.queries.traffic_classes import Way as Addressing
+from vswitchctl.topology.queries.traffic_classes import (
+    Addressing,
+    Traffic,
+    list_traffic_classes,
+    with_other_ways,
+)
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PROGRESS_INTERVAL = scaled(0.5)

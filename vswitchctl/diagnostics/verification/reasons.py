@@ -29,7 +29,7 @@ class Why(StrEnum):
     UNDECIDED = "undecided"
 
 
-class Verdict(NamedTuple):
+class PairVerdict(NamedTuple):
     """A prediction of whether a packet and its reply pass between two endpoints.
 
     - `entity` names the responsible ACL, router or controller's bridge, such as 'acls/web'.
@@ -51,12 +51,12 @@ class Verdict(NamedTuple):
     def is_left_to_controller(self) -> bool:
         return self.why is Why.UNDECIDED and bool(self.entity)
 
-    def by_rule(self, entry: Entry) -> Verdict:
+    def by_rule(self, entry: Entry) -> PairVerdict:
         why = Why.REACHES if entry.allows else Why.RULE
         return self._replace(why=why, entity=Section.ACLS.id(entry.acl), rule=entry.number)
 
 
-def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
+def deciding_entity(verdict: PairVerdict, source: Endpoint, to: Endpoint) -> str:
     """Return the topology object that allows or blocks a packet, such as 'acls/web'."""
     if verdict.entity:
         return verdict.entity
@@ -66,7 +66,7 @@ def deciding_entity(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
     return "" if verdict.reaches else Section.INTERFACES.id(endpoint.end)
 
 
-def explain_verdict(verdict: Verdict, source: Endpoint, to: Endpoint) -> str:
+def explain_verdict(verdict: PairVerdict, source: Endpoint, to: Endpoint) -> str:
     """Explain a verdict in a few words, such as 'rule 3 of ACL web denies the packet'."""
     packet = "the reply" if verdict.back else "the packet"
     endpoint = source if verdict.at_source else to

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import Verdict, Why
+from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why
 from vswitchctl.runtime.grouping import without_duplicates
 
 UNTRACED_REASONS = frozenset({Why.ADDRESS, Why.ROUTE, Why.NEXT_HOP})
@@ -81,7 +81,7 @@ def _first_distinct(packets: Iterable[SampledPacket], limit: int) -> tuple[Sampl
     return without_duplicates(packets)[:limit]
 
 
-def _traceable_traffic(verdicts: Sequence[Verdict]) -> list[int]:
+def _traceable_traffic(verdicts: Sequence[PairVerdict]) -> list[int]:
     return [number for number, verdict in enumerate(verdicts) if verdict.why not in UNTRACED_REASONS]
 
 
@@ -205,7 +205,7 @@ class _Cover:
                 return SampledPacket(source, to, kind)
         return None
 
-    def _find_allowed_kind(self, verdicts: Sequence[Verdict]) -> int | None:
+    def _find_allowed_kind(self, verdicts: Sequence[PairVerdict]) -> int | None:
         """Return the first allowed kind of traffic. IP is preferred, because other frames have no reply."""
         allowed = [number for number, verdict in enumerate(verdicts) if verdict.reaches]
         traffic = self._expectations.traffic

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.reasons import Verdict, Why, deciding_entity, explain_verdict
+from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why, deciding_entity, explain_verdict
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.runtime.grouping import group_by
-from vswitchctl.topology.queries.traffic_classes import Traffic, Way
+from vswitchctl.topology.queries.traffic_classes import Addressing, Traffic
 
 
 class UnmetExpectation(NamedTuple):
@@ -64,22 +64,22 @@ def find_unmet_expectations(
                         yield UnmetExpectation(source, to, should_reach, counterexample)
 
 
-def _find_allowed(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int | None:
+def _find_allowed(kinds: Sequence[Traffic], verdicts: Sequence[PairVerdict]) -> int | None:
     """Return the index of the first kind of traffic that gets through without NAT, or None."""
     for index, verdict in enumerate(verdicts):
-        if verdict.reaches and kinds[index].way is not Way.NAT:
+        if verdict.reaches and kinds[index].way is not Addressing.NAT:
             return index
     return None
 
 
-def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[Verdict]) -> int | None:
+def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[PairVerdict]) -> int | None:
     """Return the index of a kind of direct traffic whose whole IP version is blocked, or None.
 
     Partial blocking is ignored: for example, IPv4 counts as blocked only if no IPv4 traffic gets through.
     """
     indexes_by_version: dict[int, list[int]] = {}
     for index, (traffic, verdict) in enumerate(zip(kinds, verdicts, strict=True)):
-        if verdict.why is not Why.ADDRESS and traffic.way == Way.DIRECT:
+        if verdict.why is not Why.ADDRESS and traffic.way == Addressing.DIRECT:
             indexes_by_version.setdefault(traffic.version, []).append(index)
     if len(indexes_by_version) > 1:
         # Ignore non-IP traffic, which has the version 0, if IPv4 or IPv6 can be tested.
@@ -154,9 +154,11 @@ def matrix_views(
 def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
     # For traffic on an indirect way, such as through NAT, list the same kind of traffic on the direct way.
     direct: list[int] = []
-    if traffic.way != Way.DIRECT:
+    if traffic.way != Addressing.DIRECT:
         direct = [
-            index for index, kind in enumerate(kinds) if kind.way == Way.DIRECT and kind.name == traffic.name
+            index
+            for index, kind in enumerate(kinds)
+            if kind.way == Addressing.DIRECT and kind.name == traffic.name
         ]
     return TrafficView.model_validate(
         {
@@ -171,7 +173,7 @@ def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
 
 
 def decided_by(
-    stored: Stored, expectations: Expectations, pair: tuple[str, str], verdict: Verdict
+    stored: Stored, expectations: Expectations, pair: tuple[str, str], verdict: PairVerdict
 ) -> tuple[str, str | None]:
     """Return why a packet is allowed or blocked, and the 'file:line' of the responsible setting."""
     source, to = (expectations.endpoints[end] for end in pair)

@@ -32,12 +32,12 @@ from vswitchctl.settings import Settings
 REPLY_TIMEOUT: Final = scaled(6.0)
 
 
-class Verdict(NamedTuple):
+class Liveness(NamedTuple):
     is_dead: bool
     reason: str
 
 
-def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
+def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Liveness:
     """Query all members in parallel, and return as soon as a majority sees no sign of life."""
     threads = ThreadPoolExecutor(max(1, len(members)), "liveness")
     replies = {threads.submit(observe): member for member, observe in members.items()}
@@ -55,10 +55,10 @@ def count_votes(members: Mapping[str, Callable[[], LivenessView]]) -> Verdict:
             continue
         votes += 1
         if 2 * votes > len(members):
-            return Verdict(
+            return Liveness(
                 True, f"{votes} of {len(members)} members see neither its daemon nor its heartbeats"
             )
-    return Verdict(False, ", and ".join(sorted(objections)))
+    return Liveness(False, ", and ".join(sorted(objections)))
 
 
 class DeadHosts:
@@ -74,7 +74,7 @@ class DeadHosts:
     def is_member(self) -> bool:
         return self._server.clustered
 
-    def judge(self, host: str) -> Verdict:
+    def judge(self, host: str) -> Liveness:
         """Return whether `host` is dead. Raises Forbidden on a host that is not a member, and Unreachable."""
         if not self.is_member:
             raise Forbidden(

@@ -20,7 +20,7 @@ class Symptom(Enum):
     """The port works, but has failed repeatedly, and another path exists."""
 
 
-class Verdict(NamedTuple):
+class PortVerdict(NamedTuple):
     """The reason why a port is unusable. If `networks` names any, the port still works in the others."""
 
     symptom: Symptom
@@ -31,7 +31,7 @@ class Verdict(NamedTuple):
 class LinkVerdicts:
     """The verdicts on a host's ports. A port that works, or is still starting up, has none."""
 
-    by_port: Mapping[PortKey, Verdict] = field(default_factory=dict)
+    by_port: Mapping[PortKey, PortVerdict] = field(default_factory=dict)
     flapping: tuple[FlappingLink, ...] = ()
     """The links that have failed repeatedly, including those that are in use as the last path."""
 

@@ -16,7 +16,7 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.inventory import HostView
 from vswitchctl.model.views.vms import MigrationRequest, MigrationWay
 
-Way = TypeVar("Way", bound=MigrationWay)
+AnyWay = TypeVar("AnyWay", bound=MigrationWay)
 
 _ENCRYPTED_URI: Final = re.compile(r"qemu(\+(tls|ssh|libssh|libssh2))?://[^/]", re.IGNORECASE)
 """A URI with a host and without a transport means TLS (https://libvirt.org/uri.html)."""
@@ -33,7 +33,7 @@ def ask_transport(peers: Peers, host: str) -> Transport:
     return HostView.model_validate_json(line).libvirt
 
 
-def with_encryption(way: Way, *, is_connection_encrypted: bool) -> Way:
+def with_encryption(way: AnyWay, *, is_connection_encrypted: bool) -> AnyWay:
     """Return the options with `tunnelled` or `tls`, unless they ask for plain text.
 
     Raises UserError if the given options would send plain text without asking for it.

@@ -26,7 +26,7 @@ from vswitchctl.model.views.vms import (
     MigrationWay,
 )
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.vms.migration.encryption import Way, ask_transport, is_encrypted, with_encryption
+from vswitchctl.vms.migration.encryption import AnyWay, ask_transport, is_encrypted, with_encryption
 from vswitchctl.vms.migration.result import Progress
 
 PROGRESS_TIMEOUT: Final = scaled(300.0)
@@ -96,7 +96,9 @@ class RemoteMigrations:
         with self._send("DELETE", EVACUATION_PATH) as response:
             response.read()
 
-    def _spell_out_encryption(self, way: Way, destinations: Collection[str], uri: str | None = None) -> Way:
+    def _spell_out_encryption(
+        self, way: AnyWay, destinations: Collection[str], uri: str | None = None
+    ) -> AnyWay:
         """Allowance for 0.13.0: its daemon sends plain text unless the request names the encryption."""
         hosts = self._store.hosts()
         source = hosts.get(self._source_host)

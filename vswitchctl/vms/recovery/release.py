@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from vswitchctl.errors import Conflict, NotFound
-from vswitchctl.hosts.recovery.dead_hosts import Verdict
+from vswitchctl.hosts.recovery.dead_hosts import Liveness
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.state.joined_nics import effective
 from vswitchctl.model.views.recovery import ReleasedNic, ReleaseView
 
 
-def release_vm(store: Database, judge: Callable[[str], Verdict], domain: str) -> ReleaseView:
+def release_vm(store: Database, judge: Callable[[str], Liveness], domain: str) -> ReleaseView:
     """Release the NICs of the VM with this name or UUID. Raises NotFound, Conflict and Unreachable.
 
     A new VM often has the same name as the lost VM. A name therefore selects a VM only if all hosts that have

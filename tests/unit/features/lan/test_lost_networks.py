@@ -11,7 +11,7 @@ from vswitchctl.features.lan.health_way_back import find_broken_ways
 from vswitchctl.features.lan.inside_networks import find_lost_networks, unserved_gateways
 from vswitchctl.features.lan.peer_reach import REACH, Reach
 from vswitchctl.features.lan.seats import list_seats
-from vswitchctl.model.state.link_verdicts import LinkVerdicts, Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import LinkVerdicts, PortVerdict, Symptom
 from vswitchctl.model.state.resources import DesiredState, PortKey
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
@@ -84,7 +84,7 @@ def test_a_standby_host_knows_when_its_replies_are_lost(dead, recorded, missing,
     snapshot = Snapshot(
         Pass(desired=DesiredState(tunnels=tunnels)),
         facts={REACH: {seat.key: Reach(missing=frozenset(("vlan", uplink) for uplink in missing))}},
-        verdicts=LinkVerdicts(dict.fromkeys(tunnels, Verdict(Symptom.DOWN))),
+        verdicts=LinkVerdicts(dict.fromkeys(tunnels, PortVerdict(Symptom.DOWN))),
     )
     active = next(peer for peer in seat.peers("wan") if peer.host == "a")
     broken = find_broken_ways(stored, seat, "wan", active, snapshot)

@@ -19,7 +19,7 @@ from vswitchctl.features.lan.uplink_timers import COMPARE_TIME, CONFIRM_TIME, PR
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.gateways import Election, Standing, UplinkElection
-from vswitchctl.model.state.link_verdicts import LinkVerdicts, Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import LinkVerdicts, PortVerdict, Symptom
 from vswitchctl.model.state.resources import AnsweredGateway, DesiredState, Owner, PortKey
 from vswitchctl.model.views.health import Health
 from vswitchctl.reconcile.passes import Pass
@@ -105,7 +105,7 @@ class Host:
                 REACH: {self.seat.key: reach},
                 _sessions: {bridge},
             },
-            verdicts=LinkVerdicts({} if has_tunnels else dict.fromkeys(tunnels, Verdict(Symptom.DOWN))),
+            verdicts=LinkVerdicts({} if has_tunnels else dict.fromkeys(tunnels, PortVerdict(Symptom.DOWN))),
         )
 
 

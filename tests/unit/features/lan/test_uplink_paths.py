@@ -11,7 +11,7 @@ from openflow_apps.lan.vlan_probe import address_request, token_of
 from tests.support.lab.detour_site import VLANS, describe_site
 from vswitchctl import frames
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.link_verdicts import Symptom, Verdict
+from vswitchctl.model.state.link_verdicts import PortVerdict, Symptom
 from vswitchctl.model.state.uplink_findings import MissedUplink
 from vswitchctl.reconcile.silent_uplinks import LanUplink
 from vswitchctl.topology.graph.failed_tunnels import FailedLinks, failed_in_network, with_hold
@@ -49,7 +49,7 @@ def test_an_uplink_is_reported_only_where_another_one_can_take_over() -> None:
         uplink = LanUplink(
             Stored(SITE, 1, {}, failed=failed), "rack-br-3", ("br-3", "rack-br-3"), frozenset(VLANS)
         )
-        return {(a, b) for _, a, b in uplink.list_failures(Verdict(Symptom.SILENT))}
+        return {(a, b) for _, a, b in uplink.list_failures(PortVerdict(Symptom.SILENT))}
 
     assert report(frozenset()) == {("br-3", "rack-br-3")}
     assert report(lacking("db", "br-1", "br-2")) == lacking("plain", "br-3") | lacking("outside", "br-3")

@@ -168,7 +168,7 @@ def list_copy_remarks(hosts: Hosts, leg: Leg, shown_steps: Sequence[int]) -> Ite
 
 
 def describe_copies(hosts: Hosts, leg: Leg, shown_steps: Sequence[int]) -> dict[str, Any]:
-    """Return the fields of a `Way` that only the bridges of a controller fill."""
+    """Return the fields of a `TracedPath` that only the bridges of a controller fill."""
     walk = leg.walk
     shown = {walk.controlled.get(number) for number in shown_steps}
     others = [step for step in without_duplicates(walk.controlled.values()) if step not in shown]

@@ -26,7 +26,7 @@ export function blockedInRow(row: TrafficRow): BlockedPacket | undefined {
 }
 
 /** Return the addresses and the destination port that a packet has after the NAT stages of its way. */
-function translatedHeaders({ packet, stages }: Schemas["Way"], port: string) {
+function translatedHeaders({ packet, stages }: Schemas["TracedPath"], port: string) {
   const address = (side: string) => new RegExp(`\\b(?:nw|ip|ipv6)_${side}=([^,]+)`).exec(packet)?.[1] ?? "";
   const headers = { source: address("src"), destination: address("dst"), port };
   for (const stage of stages.filter(({ after }) => after)) {

@@ -113,7 +113,7 @@ export function Path() {
 }
 
 const REPLY_TITLES: Record<string, string> = {
-  delivered: "The reply comes back",
+  delivered: "The network would carry a reply",
   unknown: "The reply may come back",
 };
 

@@ -67,7 +67,7 @@ export function Stages({
   topology,
   generation,
 }: {
-  way: Schemas["Way"];
+  way: Schemas["TracedPath"];
   topology: string;
   generation: number;
 }) {
