@@ -121,10 +121,10 @@ class TestOneRelease:
             site.wait_for_active(first.host, "office")
             until(reaches_guest, "the machine on the LAN reaches a guest")
             trace = site.witness, "vswitchctl", "trace", "10.5.0.50", guest_of(second.host)
-            assert f"wan-br-{first.host} reaches" in site.run(*trace)
+            assert f"the packet from wan-br-{first.host} to" in site.run(*trace)
             with unplugged(site, f"link{first.host[-1]}"):
                 site.wait_for_active(second.host, "office")
-                assert f"wan-br-{second.host} reaches" in site.run(*trace)
+                assert f"the packet from wan-br-{second.host} to" in site.run(*trace)
                 until(reaches_guest, "it reaches the guest again", scaled(5))
         finally:
             site.apply(yaml.safe_dump(site.document))

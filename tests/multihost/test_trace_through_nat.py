@@ -78,7 +78,7 @@ def trace(site, source, *arguments, code=0):
     if source in UPLINKS:
         arguments += "--packet", f"ip_src={SERVER}"
     done = site.on("hv1", "vswitchctl", "trace", source, *arguments, "--json")
-    assert done.returncode == code, done
+    assert done.returncode == code, done.stdout + done.stderr
     return json.loads(done.stdout)
 
 

@@ -30,7 +30,7 @@ def test_related_packets_pass_every_kind_of_nat(stack: Stack) -> None:
         nat.check_icmp_errors(*path)
     nat.check_helpers_open_no_other_path()
     sentence = stack.json("trace", nat.CLIENT, nat.FORWARD_IP, "--tcp", "21")["sentence"]
-    assert f"would carry a reply if {nat.SERVER} answers" in sentence
+    assert f"to the port of {nat.SERVER}" in sentence and sentence.endswith("would carry a reply")
     assert stack.json("verify", "protocols")["differences"] == []
 
 
@@ -40,7 +40,7 @@ def test_fragments_open_a_connection_through_a_port_forward_in_any_order(stack: 
         for order in permutations(range(3)):
             nat.check_fragments(client, order)
     trace = ("trace", "wan-out", nat.FORWARD_IP, "--packet", f"ip_src={FAR},ip_frag=first", "--udp")
-    assert f"would carry a reply if {nat.SERVER} answers" in stack.json(*trace, "500")["sentence"]
+    assert f"to the port of {nat.SERVER}" in stack.json(*trace, "500")["sentence"]
     assert "no port forward that matches" in stack.json(*trace, "5003", code=2)["sentence"]
 
 

@@ -72,5 +72,5 @@ def test_the_limits_of_nat_without_ports_are_reported(translated: Stack, tmp_pat
 
     esp = ("--packet", f"ip_proto={socket.IPPROTO_ESP:d}")
     deliver(BLUE1, server, "isp", socket.IPPROTO_ESP, 0)
-    assert f"reaches {server}" in trace(translated, BLUE1, server, *esp)
+    assert "to uplink wan-out" in trace(translated, BLUE1, server, *esp)
     assert PORTLESS_NAT.reason in trace(translated, BLUE2, server, *esp)

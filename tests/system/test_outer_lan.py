@@ -40,7 +40,7 @@ def test_neighbours_hear_announcements_and_are_reached_directly(outer_lan: Stack
     assert "the flows match the topology" in outer_lan.cli("verify", "outer")
     assert outer_lan.json("trace", "inner", PUBLIC)["sentence"].endswith("would carry a reply")
     assert outer_lan.json("trace", "inner", DESK)["forth"]["unresolved"] == []
-    unknown = outer_lan.json("trace", "inner", "198.51.100.77")["sentence"]
+    unknown = outer_lan.json("trace", "inner", "198.51.100.77", code=1)["sentence"]
     assert "has not yet learned the MAC address of neighbour 198.51.100.77" in unknown
     assert "out by outer-up" in outer_lan.cli("flows", "--table", OUTER_LEARNED.name)
     with announcing("198.51.100.12"):

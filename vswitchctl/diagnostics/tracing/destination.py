@@ -12,7 +12,7 @@ from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER, Destination
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import traced_services
-from vswitchctl.diagnostics.tracing.first_hop import group_mac
+from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, group_mac, is_link_local
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.lan_entry import is_for_nat
 from vswitchctl.diagnostics.tracing.namespace_state import has_address
@@ -143,19 +143,19 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
     nat_target = find_traced_target(hosts, source, address, request, headers)
     if nat_target is not None:
         return hosts.find_endpoint(nat_target)
-    version = ip_address(address).version
     topology = source.topology
-    networks = [source.network, *other_networks_of_router(source)]
-    for network in networks:
-        for end, interface in topology.endpoints().items():
-            if interface.network != network:
-                continue
-            is_on_link = network == source.network and version == 6
-            link_local = [link_local_address(topology.endpoint_mac(end))] if is_on_link else []
-            if address in _addresses((*interface.ip, *link_local), version):
-                hosts.load_host_of(f"{topology.name}/{end}")
-                with suppress(UserError):  # Skip an endpoint that is currently disconnected.
-                    return hosts.find_endpoint(f"{topology.name}/{end}")
+    declaring = declaring_ends(topology, address)
+    ends = [declaring.get(network) for network in (source.network, *other_networks_of_router(source))]
+    if is_link_local(address):
+        on_link = (
+            end for end, interface in topology.endpoints().items() if interface.network == source.network
+        )
+        ends += [
+            end for end in on_link if address_of(link_local_address(topology.endpoint_mac(end))) == address
+        ]
+    for end in filter(None, ends):
+        with suppress(UserError):  # Skip an endpoint that is currently disconnected.
+            return hosts.find_endpoint(f"{topology.name}/{end}")
     return None
 
 

@@ -78,11 +78,11 @@ class Leg:
         """Return the interface that has the packet's source address, and so must get the reply."""
         return self.named_sender or self.sent.sender
 
-    @property
+    @cached_property
     def end(self) -> str:
         """Return the receiver, or ''. Of a flood's receivers, only an outside one can own an unknown MAC."""
-        endpoints = self.sent.sender.topology.endpoints()
-        return min(self.switching.receivers, key=lambda end: (end in endpoints, end), default="")
+        interface = self.sent.sender.topology.interface
+        return min(self.switching.receivers, key=lambda end: (bool(interface(end)), end), default="")
 
     @property
     def last_network(self) -> str:

@@ -166,7 +166,7 @@ def _find_owner(asker: Sender, address: str, peer: Sender | None) -> str | None:
     if (peer.topology.name, peer.network) != (asker.topology.name, asker.network):
         is_managed = asker.end not in controlled_ends(asker.topology)
         return None if is_managed and address in peer.addresses(6 if ":" in address else 4) else owner
-    if not owner or peer.end in possible_holders(asker.topology, asker.network, address):
+    if owner in ("", peer.end) or peer.end in possible_holders(asker.topology, asker.network, address):
         return peer.end
     return owner
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from ipaddress import ip_address, ip_interface
+from ipaddress import ip_address
 
 from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.destination import other_networks_of_router
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import Relay, TraceHooks, find_service
-from vswitchctl.diagnostics.tracing.first_hop import find_impersonated_end
+from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, find_impersonated_end
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
@@ -56,10 +56,7 @@ def find_receiver(hosts: Hosts, request: Leg) -> Sender | None:
 def _find_holder(request: Leg, network: str) -> str:
     """Return the endpoint that declares a packet's destination in a network, or ''."""
     _, address = request.frame.addresses
-    for end, interface in request.sent.sender.topology.endpoints().items():
-        if interface.network == network and address_of(address) in interface.bare_ips:
-            return end
-    return ""
+    return declaring_ends(request.sent.sender.topology, address_of(address)).get(network, "")
 
 
 def _list_objections(hosts: Hosts, request: Leg) -> Iterator[Objection | None]:
@@ -139,9 +136,7 @@ def _can_return(topology: Topology, address: str, uplink: str) -> bool:
             return all(uplink not in uplinks_of(topology, inside) for inside in router.networks)
         if router.outside and outer_owner(topology, address) == name:
             networks.append(router.outside)
-    for interface in topology.endpoints().values():
-        if any(ip_interface(text).ip == parsed for text in interface.ip):
-            networks.append(interface.network)
+    networks += declaring_ends(topology, str(parsed))
     # The packet can return if one of these networks has uplinks, but not the one through which it left.
     uplinks_per_network = (uplinks_of(topology, name) for name in networks)
     return any(uplinks and uplink not in uplinks for uplinks in uplinks_per_network)

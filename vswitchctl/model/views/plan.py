@@ -329,6 +329,7 @@ class OutsideView(View):
         False,
         description="True if the outside sees the address of the router's exit host instead of `address`.",
     )
+    one_way: bool = Field(False, description="True if the rules or the routes let no reply return.")
     line: str | None = Field(
         None, description="The 'file:line' that declares the source NAT, floating IP or port forward."
     )
@@ -346,6 +347,8 @@ class OutsideView(View):
             path += f", {self.service}" if self.service else ""
         else:
             path = f"outbound connections that endpoint {self.endpoint} opens through {address}"
+        if self.one_way:
+            path += ", but without replies"
         return f"{path} ({self.line})" if self.line else path
 
 
