@@ -17,6 +17,7 @@ TAG_FIELDS = ("dl_vlan", "dl_vlan_pcp")
 
 _PUSH_VLAN = re.compile(r"push_vlan\((?:tpid=\w+,)?vid=(\d+),pcp=(\d)\)")
 _SET = re.compile(r"set\((\w+)\((.*)\)\)")
+_SETS_ADDRESSES = re.compile(r"set\((eth|ipv[46]|arp|tcp|udp|sctp)\(")
 _TUNNEL_PORT = re.compile(r"tnl_push\(tnl_port\((\d+)\)")
 _NO_MAC = "00:00:00:00:00:00"
 
@@ -39,9 +40,17 @@ def execute(actions: str, fields: dict[str, str]) -> Iterator[tuple[str, dict[st
 
 
 def list_copies(actions: str, fields: dict[str, str]) -> list[tuple[int, dict[str, str]]]:
-    """Return the datapath port of each copy that leaves, and its headers without a VLAN tag."""
-    effects = execute(actions, fields)
-    return [(int(action), without_keys(copy, TAG_FIELDS)) for action, copy in effects if action.isdecimal()]
+    """Return the datapath port of each copy that leaves, and its headers without a VLAN tag.
+
+    Return no copies if an action changes an address or a port in a form that is not understood.
+    """
+    copies = []
+    for action, met in execute(actions, fields):
+        if _SETS_ADDRESSES.match(action):
+            return []
+        if action.isdecimal():
+            copies.append((int(action), without_keys(met, TAG_FIELDS)))
+    return copies
 
 
 def _rewrite(action: str, fields: dict[str, str]) -> dict[str, str] | None:

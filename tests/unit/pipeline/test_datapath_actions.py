@@ -19,3 +19,7 @@ def test_the_outer_packet_of_a_tunnel_is_no_copy() -> None:
 def test_a_length_check_passes_a_short_packet() -> None:
     actions = "check_pkt_len(size=1514,gt(9),le(set(ipv4(ttl=63)),2))"
     assert list_copies(actions, FRAME) == [(2, FRAME | {"nw_ttl": "63"})]
+
+
+def test_a_change_that_is_not_understood_gives_no_wrong_copy() -> None:
+    assert list_copies("set(eth(dst=01:00:00:00:00:00/01:00:00:00:00:00)),2", FRAME) == []

@@ -92,7 +92,7 @@ class Conversation:
 
 
 def build_reply(request: Leg, headers: Headers) -> Packet:
-    """Build the reply from the frame that has left the switches. `headers` override those of its mirror."""
+    """Build the reply from the frame that has left the switches. `headers` override the mirrored fields."""
     packet = request.sent.packet
     frame = request.frame.fields
     # Only a controller's bridge delivers a tag that the replier would send back.

@@ -80,13 +80,13 @@ class Leg:
 
     @cached_property
     def end(self) -> str:
-        """Return the receiver, or ''. Of a flood's receivers, only an outside one can own an unknown MAC."""
+        """Return the receiver, or ''. For a flood, prefer an exit, behind which an unknown MAC can be."""
         interface = self.sent.sender.topology.interface
         return min(self.switching.receivers, key=lambda end: (bool(interface(end)), end), default="")
 
     @property
     def last_network(self) -> str:
-        """Return the network in which the packet leaves the switches, or else that of its sender."""
+        """Return the network in which the packet leaves the switches, or else the sender's network."""
         sender = self.sent.sender
         tag = self.walk.exits[self.end][0].tag if self.end in self.walk.exits else 0
         return networks_by_tag(sender.stored).get(tag, sender.network)
