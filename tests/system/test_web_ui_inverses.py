@@ -9,9 +9,9 @@ from typing import NamedTuple
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import rows, show
+from tests.support.browser import FAILED_REQUEST, rows, show
 from tests.support.browser_editor import apply_and_keep, button, preview
-from tests.support.browser_forms import change_with_form
+from tests.support.browser_forms import change_with_form, fill_form
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of, run_script
 
@@ -118,3 +118,14 @@ def test_deleting_all_added_objects_restores_the_file(
                 delete(page, addition)
                 deleted.add(addition.answers.get("Name"))
     assert run_script(stack, "vswitchctl export shop") == SITE
+
+
+def test_a_broken_assertion_shows_its_reason(stack: Stack, browser: Browser, tmp_path: Path) -> None:
+    (tmp_path / "shop.yaml").write_text(SITE)
+    stack.cli("apply", str(tmp_path / "shop.yaml"), "--yes", "--no-wait")
+    with page_of(browser, stack, expected=[f"{FAILED_REQUEST}.*422"]) as page:
+        show(page, "acls/assertions")
+        button(page, "Add assertion").click()
+        fill_form(page, {"Source": "The outside", "Destination": "Network", "Destination network": "vms"})
+        button(page, "Preview the changes").click()
+        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("is broken: ")

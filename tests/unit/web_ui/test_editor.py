@@ -51,6 +51,7 @@ def test_an_edit_outlives_a_visit_to_another_view(open_ui: OpenUi) -> None:
     expect(editor(page)).to_have_count(0)
     show(page, "edit/small")
     assert downloaded_text(page) == stored + "# mine\n"
+    page.on("dialog", lambda question: question.accept())
     button(page, "Discard the edits").click()
     expect(editor(page)).not_to_contain_text("# mine")
     assert downloaded_text(page) == stored

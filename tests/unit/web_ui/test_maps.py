@@ -365,7 +365,7 @@ def test_a_missing_vlan_marks_the_cable_of_the_host_that_lacks_it(api: ServedTls
     )
     expect(page.locator(".map-inspector")).to_contain_text("degraded VLAN 102 is missing")
     wait_until_drawn(page, ".down", set(), {"rack--rack-br-hv2"})
-    assert drawn(page, ".degraded") == {"rack", "rack-br-hv2"}
+    assert drawn(page, ".degraded") == {"rack", "rack-br-hv2", "hv2"}
 
 
 def test_a_stopped_dhcp_server_marks_its_network_and_its_host(api: ServedTls, open_ui: OpenUi) -> None:

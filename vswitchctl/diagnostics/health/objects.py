@@ -54,7 +54,7 @@ def judge_objects(reports: Sequence[HealthView], intent: Intent, local_host: str
 
 
 def _softened(health: Health) -> Health:
-    """Return the health of an object that still works in part, given that of one of its parts."""
+    """Return the health of an object that still works in part, given the health of one of its parts."""
     return Health.DEGRADED if health is Health.DOWN else health
 
 
@@ -156,7 +156,7 @@ class _Judge:
             self._mark(_Key(node.topology, Section.INTERFACES.id(end)), number, health)
 
     def _place_stopped_host(self, number: int, report: HealthView) -> None:
-        """Mark all nodes of a host. They go on forwarding without the daemon, but not without the switch."""
+        """Mark all nodes of a host. Their traffic needs the switch, but not the daemon."""
         self._mark(_host_key(report.host), number, report.health)
         is_silent = report.kind == "host" and report.is_fault
         health = Health.UNKNOWN if is_silent else report.health

@@ -91,7 +91,7 @@ class TopologyWrite:
     text: EncryptedText | None = None
     """The file from which the document was parsed. A rollback uses the text of its generation instead."""
     text_matches: int = 0
-    """A generation of which `text` is no change, although the digests may differ, as they do for two paths."""
+    """A generation that has the same `text`, although the digests may differ, as they do for two paths."""
     origin: Origin | None = None
     """The origin of a complete document. A change of a single entity is always an edit."""
     confirm: int | None = None

@@ -1,4 +1,4 @@
-"""API views of the health of hosts, nodes, networks and other objects, which sum up that of their parts."""
+"""API views of the health of hosts, nodes, networks and other objects."""
 
 from __future__ import annotations
 

@@ -139,7 +139,7 @@ class ChangedPairs(View):
     )
     absent_vm: bool = Field(
         False,
-        description="True if nothing changes today, because the traffic is that of a VM that has not joined.",
+        description="True if nothing changes today, because the traffic belongs to a VM that has not joined.",
     )
     later_vms: bool = Field(False, description="True if the change also affects VMs that join later.")
     all_traffic: bool = Field(False, description="True if this is all unicast traffic of an IP version.")

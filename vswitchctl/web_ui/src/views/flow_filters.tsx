@@ -16,7 +16,7 @@ interface Filter {
 
 const MAIN_FILTERS: Filter[] = [
   { name: "bridge", label: "Bridges", example: "all", repeats: true },
-  { name: "port", label: "Ports", example: "web1:eth0", repeats: true },
+  { name: "port", label: "Ports", example: "VM:INTERFACE", repeats: true },
   { name: "table", label: "Tables", example: "name or number", repeats: true },
   { name: "packet", label: "Hit by packet", example: "tcp,ip_dst=10.1.0.5" },
   {
@@ -40,7 +40,7 @@ const FURTHER_FILTERS: Filter[] = [
   { name: "topology", label: "Topology" },
   { name: "tenant", label: "Tenant" },
   { name: "network", label: "Network" },
-  { name: "entity", label: "Object", example: "routers/edge" },
+  { name: "entity", label: "Object", example: "networks/NAME" },
   { name: "acl", label: "ACL" },
   { name: "rule", label: "Rule number" },
   {
