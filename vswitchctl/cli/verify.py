@@ -8,7 +8,8 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import console, error_line, print_json, warning_line
+from vswitchctl.cli.common.output import error_line, print_json, warning_line
+from vswitchctl.cli.common.progress import progress
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.runtime.plurals import counted
 
@@ -117,13 +118,12 @@ def verify(
 def _run_verification(client: Client, request: VerifyRequest) -> VerifyView:
     """Run the verification and return its result. On a terminal, show the progress in the meantime."""
     view = None
-    terminal = console(err=True)
-    with terminal.status("verify: choosing the packets") as status:
-        for progress in client.verify(request):
-            view = progress.result
-            if progress.total:
-                traces = counted(progress.traces, "trace")
-                status.update(f"verify: checked {progress.done} of {progress.total} packets with {traces}")
+    with progress("choosing the packets") as step:
+        for report in client.verify(request):
+            view = report.result
+            if report.total:
+                traces = counted(report.traces, "trace")
+                step.text = f"checked {report.done} of {report.total} packets with {traces}"
     assert view is not None  # noqa: S101  # The client raises an error if no result arrives.
     return view
 
@@ -153,5 +153,6 @@ def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest)
     # Only the daemon can resolve a VM name such as web/vm1, so do not try to resolve it here.
     sources = [] if parse_reference(request.source or "") else select_endpoints(matrix, request.source)
     targets = [] if parse_reference(request.to or "") else select_endpoints(matrix, request.to)
-    probe, differences = probe_differences(matrix, sources, targets, request.limit)
+    with progress("sending the probes"):
+        probe, differences = probe_differences(matrix, sources, targets, request.limit)
     return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from vswitchctl.cli.bundle.folder import Folder
 from vswitchctl.cli.bundle.sources import PROBE, Request, Source
+from vswitchctl.cli.common.progress import progress
 from vswitchctl.diagnostics.doctor.bundle.redaction import redact_json
 from vswitchctl.errors import RetryableError, VswitchctlError
 from vswitchctl.model.views.events import EventKind
@@ -52,8 +53,12 @@ def collect(source: Source, only_host: str | None) -> list[Folder]:
             site.add("status.json", _indented(status))
     site.trim()
     share = (MAX_BYTES - MAX_SITE_BYTES) // len(hosts)
-    with ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as threads:
-        return [site, *threads.map(partial(_collect_host, source, share), sorted(hosts))]
+    folders = [site]
+    with progress("reading the hosts") as step, ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as threads:
+        for folder in threads.map(partial(_collect_host, source, share), sorted(hosts)):
+            step.text = f"read {len(folders)} of {len(hosts)} hosts"
+            folders.append(folder)
+    return folders
 
 
 def _list_hosts(source: Source, site: Folder) -> set[str]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from vswitchctl.cli.common.progress import progress
 from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.differences import without_none
@@ -153,7 +154,14 @@ def client(ctx: typer.Context, host: str | None = None) -> Client:
     from vswitchctl.api_client.client import Client
 
     options = invocation(ctx)
-    return Client(daemon_at(ctx), host or options.host, options.missing, absent=options.absent)
+    return _with_progress(
+        Client(daemon_at(ctx), host or options.host, options.missing, absent=options.absent)
+    )
+
+
+def _with_progress(client: Client) -> Client:
+    client.while_waiting = lambda: progress("waiting for the daemon")
+    return client
 
 
 def apply_client(ctx: typer.Context) -> Client:
@@ -165,7 +173,7 @@ def apply_client(ctx: typer.Context) -> Client:
     from vswitchctl.api_client.client import Client
 
     socket = _socket_without_validation(invocation(ctx))
-    return client(ctx) if socket is None else Client(socket, validate=False)
+    return client(ctx) if socket is None else _with_progress(Client(socket, validate=False))
 
 
 FREE_TEXT_SETTINGS: Final = frozenset(

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from vswitchctl.api_client.transport import YamlFile
 from vswitchctl.cli.common.output import print_findings
+from vswitchctl.cli.common.progress import progress
 from vswitchctl.cli.warning_text import finding_lines
 from vswitchctl.errors import Unreachable, UserError
 
@@ -35,7 +36,8 @@ def load_file(file: Path) -> Document:
 
     if file.is_dir():
         raise UserError(f"{file} is a directory", "give the path of a topology file instead")
-    return load(file, run_python=True)
+    with progress("checking the file"):
+        return load(file, run_python=True)
 
 
 def plan_file(

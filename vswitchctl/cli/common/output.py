@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
+from vswitchctl.cli.common.progress import progress
 from vswitchctl.cli.common.short_names import display_line
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.control_characters import escape_document, escape_markup
@@ -244,7 +245,7 @@ def print_rows(rows: Sequence[Sequence[Cell]]) -> None:
     from vswitchctl.cli.common.table_layout import lay_out
 
     terminal = console()
-    with terminal.capture() as capture:
+    with progress(f"formatting {len(rows)} rows"), terminal.capture() as capture:
         terminal.print(Segments(lay_out(terminal, rows)), crop=False)
     # The padding of the last column is unwanted in piped or copied text.
     sys.stdout.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())

@@ -1,0 +1,51 @@
+"""Show on a terminal what a slow command is doing."""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+DELAY: Final = 2.0
+"""A command shows its progress once it has run for this many seconds."""
+
+INTERVAL: Final = 0.25
+
+_STARTED: Final = time.monotonic()
+_LINE: Final = threading.Lock()
+"""The outermost step holds this lock, because only one can use the line."""
+
+
+@dataclass
+class Step:
+    text: str
+
+
+@contextmanager
+def progress(text: str) -> Iterator[Step]:
+    """Show a line on standard error during the block, which may change its text but must print nothing."""
+    step = Step(text)
+    with ExitStack() as stack:
+        if sys.stderr.isatty() and _LINE.acquire(blocking=False):
+            stack.callback(_LINE.release)
+            ended = threading.Event()
+            thread = threading.Thread(target=_show, args=(step, ended), daemon=True)
+            thread.start()
+            stack.callback(thread.join)
+            stack.callback(ended.set)
+        yield step
+
+
+def _show(step: Step, ended: threading.Event) -> None:
+    line = ""
+    while not ended.wait(INTERVAL):
+        seconds = time.monotonic() - _STARTED
+        if seconds >= DELAY:
+            line = f"{step.text} ({seconds:.0f} s)".ljust(len(line))
+            print(f"\r{line}", end="", file=sys.stderr, flush=True)
+    if line:
+        print(f"\r{' ' * len(line)}\r", end="", file=sys.stderr, flush=True)
