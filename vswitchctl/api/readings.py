@@ -63,7 +63,7 @@ class Readings:
                 self._start_timer()
 
     def _drop_one(self) -> None:
-        """Drop the oldest reading of the caller who holds the most."""
+        """Drop the oldest reading of the caller that holds the most."""
         items = Counter[Hashable]()
         for (caller, _), reading in self._kept.items():
             items[caller] += reading.items
