@@ -49,9 +49,12 @@ class Shape(NamedTuple):
         )
 
     def times(self, factor: int) -> Shape:
-        """Return the shape with `factor` times the endpoints and the bridges."""
+        """Return the shape with `factor` times the endpoints.
+
+        More tenants on more bridges would square the flows, because a bridge carries most networks.
+        """
         if self.grows_by == "tenants":
-            return self._replace(tenants=self.tenants * factor, bridges=self.bridges * factor)
+            return self._replace(tenants=self.tenants * factor)
         return self._replace(endpoints=self.endpoints * factor, bridges=self.bridges * factor)
 
 
@@ -134,7 +137,11 @@ def build_endpoint(shape: Shape, tenant: int, number: int) -> Document:
     addresses = [f"10.{tenant}.0.{number + 9}/24"]
     if shape.has_ipv6:
         addresses.append(f"fd00:{tenant}::{number + 9}/64")
-    interface = {"network": name, "ip": addresses, "acls": f"{name}-a{(number - 1) % shape.acls + 1}"}
+    interface: Document = {
+        "network": name,
+        "ip": addresses,
+        "acls": f"{name}-a{(number - 1) % shape.acls + 1}",
+    }
     if number == 3:
         interface["qos"] = name
     if number == 5:

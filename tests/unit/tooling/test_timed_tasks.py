@@ -71,4 +71,4 @@ def test_everything_is_timed_or_exempted() -> None:
 def test_each_seed_gives_a_valid_site_and_one_that_is_ten_times_as_large(seed: int) -> None:
     usual = load(build_site(Shape.of(seed)))
     large = build_site(Shape.of(seed).times(10))
-    assert len(large["nodes"]) - 1 == 10 * (len(usual.nodes) - 1), "only the uplink is not multiplied"
+    assert sum(node["kind"] == "namespace" for node in large["nodes"].values()) == 10 * len(usual.endpoints())

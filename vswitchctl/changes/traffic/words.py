@@ -22,6 +22,7 @@ from vswitchctl.reachability.services import (
     reassembled,
     services,
 )
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.traffic_classes import PORT_MAX
 
 MAX_ITEMS: Final = 6
@@ -49,7 +50,7 @@ def describe_services(some: Ranges, versions: Collection[int], way: str = "") ->
 
     The IP version is named unless the words apply to all of the given `versions`.
     """
-    words = {version: tuple(list_services(some, version)) for version in VERSIONS}
+    words = {version: list_services(some, version) for version in VERSIONS}
     words = {version: items for version, items in words.items() if items}
     if not words:
         return f"non-IP frames{way}"
@@ -73,17 +74,18 @@ def join_services(items: Iterable[ServiceWords], way: str, suffix: str = "") -> 
 def is_all_traffic(some: Ranges) -> bool:
     """Check whether the services cover their first IP version completely, and have no exception."""
     items = list_services(some, 4) + list_services(some, 6)
-    return items[:1] == [_ALL_TRAFFIC] and not any(item.excepted for item in items)
+    return items[:1] == (_ALL_TRAFFIC,) and not any(item.excepted for item in items)
 
 
-def list_services(some: Ranges, version: int) -> list[ServiceWords]:
+@function_cache(maxsize=1024)
+def list_services(some: Ranges, version: int) -> tuple[ServiceWords, ...]:
     """Return an item for each protocol of one IP version."""
     own = (some - NON_IP) & OF_VERSION[version]
     whole = own & WHOLE
     items = _list_whole(whole, version)
     for included, excepted in _list_whole(reassembled(own) - whole, version):
         items.append(ServiceWords(f"fragmented {included}", excepted))
-    return items
+    return tuple(items)
 
 
 def _list_whole(some: Ranges, version: int) -> list[ServiceWords]:

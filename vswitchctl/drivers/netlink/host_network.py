@@ -21,6 +21,7 @@ from vswitchctl.drivers.netlink.pyroute2_calls import decode_reply
 from vswitchctl.model.state.host_network import HostInterface, HostNetwork, HostRoute
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import parse_alias
+from vswitchctl.runtime.grouping import group_by
 
 ARPHRD_ETHER: Final = 1
 """This is the hardware type of Ethernet devices (linux/if_arp.h)."""
@@ -47,8 +48,11 @@ def read_host_network() -> HostNetwork:
     names = {link["index"]: _text(link.get("IFLA_IFNAME")) for link in links}
     # Put the routes of the main table first, and sort by metric within both groups.
     routes.sort(key=lambda route: (route["table"] != RT_TABLE_MAIN, route.get("RTA_PRIORITY") or 0))
+    uppers = group_by(links, _linked_index)
     return HostNetwork(
-        interfaces=tuple(_parse_interface(link, links, addresses, names) for link in links),
+        interfaces=tuple(
+            _parse_interface(link, uppers.get(link["index"], ()), addresses, names) for link in links
+        ),
         routes=tuple(path for route in routes for path in _expand_next_hops(route, names)),
         neighbours=frozenset(IPv4Address(row.get("NDA_DST")) for row in neighbours if row.get("NDA_LLADDR")),
     )
@@ -78,7 +82,7 @@ def _state(flags: int) -> LinkState:
 
 
 def _parse_interface(
-    link: Any, links: Sequence[Any], addresses: Sequence[Any], names: Mapping[int | None, str]
+    link: Any, uppers: Sequence[Any], addresses: Sequence[Any], names: Mapping[int | None, str]
 ) -> HostInterface:
     index = link["index"]
     kind = _kind(link)
@@ -94,7 +98,7 @@ def _parse_interface(
         promiscuous=bool(link.get("IFLA_PROMISCUITY")),
         master=names.get(link.get("IFLA_MASTER"), ""),
         peer=names.get(_linked_index(link), "") if kind == "veth" else "",
-        upper_kinds=UPPER_DEVICE_KINDS & {_kind(upper) for upper in links if _linked_index(upper) == index},
+        upper_kinds=UPPER_DEVICE_KINDS & set(map(_kind, uppers)),
         addresses=tuple(
             IPv4Interface((address.get("IFA_LOCAL"), address["prefixlen"]))
             for address in own_addresses

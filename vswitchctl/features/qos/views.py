@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from itertools import chain
 from typing import Literal
 
 from vswitchctl.diagnostics.flows.names import HostNames
@@ -23,6 +24,8 @@ from vswitchctl.model.views.connections import (
 from vswitchctl.model.views.entities import QosView
 from vswitchctl.pipeline.meters import meter_bands, meter_parts, meter_text
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.bridge_requests import ask_bridges
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.number_holders import entities_by_meter, networks_by_tag
 
 Direction = Literal["in", "out"]
@@ -179,7 +182,8 @@ class QosCounterService:
         Raise NotFound for an unknown bridge, and Unreachable if the switch does not reply.
         """
         names = self._flows.names()
-        return tuple(view for name in _select_bridges(names, bridge) for view in self._meters(names, name))
+        views = ask_bridges(lambda name: tuple(self._meters(names, name)), _select_bridges(names, bridge))
+        return tuple(chain.from_iterable(views.values()))
 
     def _meters(self, names: HostNames, bridge: str) -> Iterator[MeterView]:
         """Yield the meters of a bridge. Yield nothing if the datapath does not support meters."""
@@ -196,14 +200,16 @@ class QosCounterService:
         Unreachable if the switch does not reply.
         """
         names = self._flows.names()
-        bridges = _select_bridges(names, bridge)
-        queues = tuple(queue for name in bridges for queue in self._loop.at(name).ovs.queues([name]))
-        counts: dict[str, Mapping[tuple[int, int], QueueCount]] = {}
-        for name in {queue.port.bridge for queue in queues if queue.number is not None or queue.config}:
-            # Ignore a failed request, which happens if the kernel has no queue counters for a device.
-            with suppress(ApplyError):
-                counts[name] = self._loop.at(name).openflow.queue_counts(name)
-        return queue_views(names, queues, counts)
+        by_switch = group_by(_select_bridges(names, bridge), self._loop.at)
+        queues = tuple(queue for loop, bridges in by_switch.items() for queue in loop.ovs.queues(bridges))
+        with_queues = {queue.port.bridge for queue in queues if queue.number is not None or queue.config}
+        return queue_views(names, queues, ask_bridges(self._queue_counts, with_queues))
+
+    def _queue_counts(self, bridge: str) -> Mapping[tuple[int, int], QueueCount]:
+        try:
+            return self._loop.at(bridge).openflow.queue_counts(bridge)
+        except ApplyError:  # The kernel has no queue counters for a device.
+            return {}
 
 
 def _select_bridges(names: HostNames, bridge: str | None) -> tuple[str, ...]:
