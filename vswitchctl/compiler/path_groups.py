@@ -60,10 +60,13 @@ def _numbered(targets: _TargetsByPorts) -> tuple[PathGroup, ...]:
     return tuple(PathGroup(number, ports, tuple(targets[ports])) for ports, number in numbers.items())
 
 
-@step(path_groups)
-def group_tables(groups: Mapping[str, tuple[PathGroup, ...]]) -> dict[str, GroupTable]:
+@step(ITEMS, path_groups)
+def group_tables(items: Items, groups: Mapping[str, tuple[PathGroup, ...]]) -> dict[str, GroupTable]:
     """Return the encoded OpenFlow groups of each bridge that has any."""
     tables: dict[str, GroupTable] = {}
     for bridge, its_groups in groups.items():
-        tables[bridge] = {group.number: select_group(bridge, group.ports) for group in its_groups}
+        tables[bridge] = {
+            group.number: items.get((bridge, group.number), select_group, bridge, group.ports)
+            for group in its_groups
+        }
     return tables
