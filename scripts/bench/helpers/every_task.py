@@ -103,6 +103,9 @@ ROUTES = (
         topologies/site/history:traffic?from=t1-1&to=t1-2
         topologies/site/nodes/t1-1 topologies/site/networks/t1 topologies/site/routers/t1
         topologies/site/acls/t1-a1 topologies/site/groups/t1 topologies/site/qos/t1
+        topologies/site/acls:users topologies/site/acls:place?acl=t1-a1&direction=in
+        topologies/site/forwards:rules?router=t1&to=t1-6:80&port=80
+        health:objects map:ends?source=t1-1&to=t1-2
         hosts hosts:connectivity hosts/{host}/liveness hosts/{host}/maintenance
         bridges ports links links/site/s1/s2/hold nodes interfaces interfaces:short-names tenants networks
         portgroups subnets addresses routers routes nat groups qos meters queues macs
