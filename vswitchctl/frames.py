@@ -8,7 +8,7 @@ from __future__ import annotations
 from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple
 
-from os_ken.lib.packet import arp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, vlan
+from os_ken.lib.packet import arp, dhcp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, vlan
 from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IP, ETH_TYPE_IPV6
 from os_ken.lib.packet.in_proto import IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP
 
@@ -158,3 +158,13 @@ def _serialize(*protocols: Any) -> bytes:
     layers = packet.Packet(protocols=list(protocols))
     layers.serialize()
     return bytes(layers.data)
+
+
+def dhcp_renewal(mac: str, address: str, name: str) -> bytes:
+    """Return the UDP payload with which a DHCP client renews its lease (RFC 2131 section 4.3.2)."""
+    options = [
+        dhcp.option(dhcp.DHCP_MESSAGE_TYPE_OPT, bytes([dhcp.DHCP_REQUEST])),
+        dhcp.option(dhcp.DHCP_HOST_NAME_OPT, name.encode()),
+    ]
+    message = dhcp.dhcp(dhcp.DHCP_BOOT_REQUEST, mac, dhcp.options(option_list=options), ciaddr=address)
+    return bytes(message.serialize())

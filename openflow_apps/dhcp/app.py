@@ -11,10 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from openflow_apps.dhcp.adopted_host import adopted_host_flows
 from openflow_apps.dhcp.outdated_leases import renewal_flows
 from vswitchctl.model.flow import Flow
-from vswitchctl.model.state.adopted_host import FEATURE
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import SERVICE, Switch, SwitchPort, SwitchService
 from vswitchctl.pipeline import fields as f
@@ -247,9 +245,6 @@ class Dhcp(BuiltFromParts):
 
     def parts(self, switch: Switch) -> Iterator[Part]:
         """Yield the DHCP flows in groups, so that only changed services and ports are compiled again."""
-        for host in switch.features.get(FEATURE, ()):
-            shared = next((service for service in switch.services if service.tag == host.tag), None)
-            yield Part(("host", host.tag), (host, shared), adopted_host_flows)
         if not switch.services:
             return
         checks_addresses = _checks_addresses(switch)

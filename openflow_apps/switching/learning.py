@@ -12,12 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from openflow_apps.switching.l2 import SHARED
 from vswitchctl import frames
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.switch import KnownMac, Membership, Switch, SwitchPort
-from vswitchctl.pipeline.actions import copy_spec, learn, load, load_live_port, load_spec
+from vswitchctl.pipeline.actions import copy_spec, learn, load_spec
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, Template, Var, flow
@@ -37,7 +36,7 @@ from vswitchctl.pipeline.fields import (
 )
 from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
-from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, L2_LOOKUP, NEXT, Table
+from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
 
 # The flow priorities in table l2_learning, which checks a frame's source MAC address.
 # - `INVALID` is for multicast addresses, and for forged ARP and ND messages of a gateway.
@@ -49,9 +48,6 @@ DUPLICATE = 110
 KNOWN = 100
 UNKNOWN = 10
 DEFAULT = 0
-
-ADOPTED_LINKS = "adopted_links"
-"""This key of `Switch.features` maps the tag of an adopted network to the link to its Linux bridge."""
 
 SINGLE_FLOW_LIMIT = 2
 """The `limit` of a learn action that should keep only one learned flow.
@@ -122,7 +118,7 @@ class Learning(BuiltFromParts):
 
     name: str = "learning"
     tables: tuple[Table, ...] = (L2_LEARNING, L2_LEARNED)
-    reads: tuple[str, ...] = ("owner", "macs", "networks", "ports", "features")
+    reads: tuple[str, ...] = ("owner", "macs", "networks", "ports")
 
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Yield the MAC learning flows in sets that are cached separately.
@@ -138,9 +134,6 @@ class Learning(BuiltFromParts):
         }
         for ofport, port in learning_ports.items():
             yield Part(ofport, (port, ageing), _port_flows)
-            for tag, link in switch.features.get(ADOPTED_LINKS, {}).items():
-                if link == port.owner:
-                    yield from _fallback_parts(switch, tag, ofport)
         yield from _forged_gateway_parts(switch)
         learning_tags = {network.tag for network in switch.networks if network.learns}
         if not learning_tags:
@@ -157,21 +150,6 @@ class Learning(BuiltFromParts):
         for entry in macs:
             if (entry.ofport, entry.tag) in fixed_endpoints:
                 yield Part(("duplicate", entry.tag, entry.mac), (entry, ageing[entry.tag]), _duplicate_flows)
-
-
-def _fallback_parts(switch: Switch, tag: int, link: int) -> Iterator[Part]:
-    """Send a VM's frames to its former bridge if its port is gone, as after a restart without the daemon."""
-    endpoints = {port.ofport for port in switch.ports if port.endpoint}
-    for entry in switch.macs:
-        if entry.tag == tag and entry.ofport in endpoints:
-            yield Part(("fallback", tag, entry.mac), (entry, link), _fallback_flows)
-
-
-def _fallback_flows(entry: KnownMac, link: int) -> Iterator[Flow]:
-    # Traces and flow queries read the port from the plain load.
-    actions = [load(OUT_PORT, entry.ofport), load_live_port(OUT_PORT, entry.ofport, link)]
-    match: Match = {NETWORK: entry.tag, ETH_DST: entry.mac}
-    yield flow(L2_LOOKUP, SHARED, match, actions, NEXT, cookie=cookie(entry.owner))
 
 
 def _forged_gateway_parts(switch: Switch) -> Iterator[Part]:

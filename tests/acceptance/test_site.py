@@ -362,7 +362,6 @@ SHORTEST_SETUP = (
 )
 
 EXPECTED_WARNINGS: dict[Callable[[Site], None], tuple[str, ...]] = {
-    adopt_the_vm_of_br0: ("Linux bridge 'br0' belongs to another program",),
     mirror_to_a_sensor: ("will no longer receive the traffic",),
     derive_a_rule_in_audit_mode: ("are in audit mode", "audit mode ends", "network 'web' lose NAT"),
     export_sflow_samples: ("sflow: packet headers", "can slow down a busy host"),

@@ -1,4 +1,4 @@
-"""`adopt` takes over running VMs and `destroy` gives them back, while their traffic continues."""
+"""`adopt` moves running VMs and `destroy` gives them back, while libvirt serves them as before."""
 
 from __future__ import annotations
 
@@ -10,68 +10,73 @@ from pathlib import Path
 import pytest
 
 from tests.support.installed.sockets import accept, assert_echoes, connect, listen
+from tests.support.vms.adoption import (
+    GATEWAY,
+    HOST,
+    LAN,
+    OUTSIDE,
+    address_of,
+    fetch,
+    install_hooks,
+    reaches,
+    start_default,
+)
 from tests.support.vms.hypervisor import Nic
-from tests.support.vms.libvirt_networks import start_network
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
 
-GATEWAY, HOST, OUTSIDE = "192.168.122.1", "192.0.2.10", "192.0.2.1"
 ADDRESSES = {"web": "192.168.122.20", "fixed": "192.168.122.254"}
 MACS = {name: f"52:54:00:aa:00:0{number}" for number, name in enumerate([*ADDRESSES, "db", "late"])}
 RESTORE_NAT = "systemctl restart libvirtd"
 INTERVAL = min(scaled(0.1), 0.25)
+DENY_ECHO = ("acl", "add", "vms", "--from", "any", "--tcp", "7", "--action", "deny", "--yes")
 
 DEFAULT = f"""
-<network><name>default</name><forward mode='nat'/><bridge name='virbr0'/>
+<network xmlns:dnsmasq='http://libvirt.org/schemas/network/dnsmasq/1.0'>
+<name>default</name><forward mode='nat'/><bridge name='virbr0'/>
 <domain name='lab.test' localOnly='yes'/>
 <dns><txt name='note.lab.test' value='kept'/><host ip='192.0.2.77'><hostname>files</hostname></host></dns>
 <ip address='{GATEWAY}' prefix='24'><dhcp><range start='192.168.122.100' end='192.168.122.109'/>
-<host mac='{MACS["web"]}' name='www' ip='{ADDRESSES["web"]}'/></dhcp></ip></network>
-"""
-LAN = f"""
-ip netns add lan; ip link add eth0 up type veth peer name eth0 netns lan
-ip -n lan address add {OUTSIDE}/24 dev eth0; ip -n lan link set eth0 up
+<host mac='{MACS["web"]}' name='www' ip='{ADDRESSES["web"]}'/></dhcp></ip>
+<route address='10.9.0.0' prefix='24' gateway='{ADDRESSES["web"]}'/>
+<dnsmasq:options><dnsmasq:option value='dhcp-option=42,192.0.2.123'/></dnsmasq:options></network>
 """
 OTHER_MACHINE = """
 ip netns add box; ip link add box0 up master virbr0 type veth peer name eth0 netns box
 ip -n box link set eth0 up
 """
-ASK_FOR_A_LEASE = """
-(sleep 2; busybox udhcpc -fqn -t 5 -i eth0 -s /bin/true) &
-timeout 12 tcpdump -Z root -lnvi eth0 udp src port 67; wait
-"""
 OTHER_NAT = """
 table ip own { chain out { type nat hook postrouting priority 100; ip saddr 172.17.0.0/16 masquerade; }; }
 """
-BLOCK = "table ip own { chain c { type filter hook forward priority 0; ip saddr VM drop; }; }"
-NAT_WITHOUT_IPTABLES = """
-mount --bind /bin/true /usr/sbin/iptables
-nft 'table ip libvirt { chain out { type nat hook postrouting priority 100
-    iifname virbr0 oif eth0 masquerade; }; }'
-"""
-"""The kernel of `kernel-vm --built-uml` lacks the iptables extensions that libvirt's NAT needs."""
 
 
-def start_default(host):
-    host.run("sh", "-ec", f"{LAN} ip address add {HOST}/24 dev eth0; ip route add default via {OUTSIDE}")
-    if not host.succeeds("iptables", "-A", "OUTPUT", "-m", "conntrack", "--ctstate", "NEW"):
-        host.run("sh", "-ec", NAT_WITHOUT_IPTABLES)
-    start_network(host, "default", DEFAULT)
-    host.virsh("net-autostart", "default")
-
-
-def boot(host, name, net="dhcp", kind="network", source="default", offload=True):
-    host.define(name, Nic(MACS[name], net, kind, source, offload=offload))
+def boot(host, name, net="dhcp", kind="network", source="default", offload=True, extra=""):
+    host.define(name, Nic(MACS[name], net, kind, source, offload=offload, extra=extra))
     return host.boot(name)
 
 
-def reaches(guest, *addresses):
-    for address in addresses:
-        until(lambda to=address: guest.succeeds(f"ping -c1 -W2 {to}"), f"a reply from {address}", scaled(60))
+def addresses_of(stack, name):
+    (nic,) = next(vm for vm in stack.json("vm", "list") if vm["domain"] == name)["nics"]
+    return nic["addresses"], nic["addresses_from"]
 
 
-def address_of(guest):
-    return re.search(r"inet ([0-9.]+)", guest.run("ip -4 address show eth0")[1])[1]
+def publish(host, stack, target, port=7007):
+    text = (host.directory / "adopted.yaml").read_text()
+    return stack.apply_text(
+        text.replace("  edge:\n", f"  edge:\n    forwards: {{port: {port}, to: '{target}'}}\n")
+    )
+
+
+def refusal_of(host, text):
+    file = host.directory / "refused.yaml"
+    file.write_text(text)
+    done = host.stack.call("apply", str(file), "--yes", "--overwrite")
+    assert done.returncode == 1
+    return done.stderr
+
+
+def is_open(host, address, port=7):
+    return host.succeeds("sh", "-c", f"echo | timeout {scaled(1)} busybox nc {address} {port}")
 
 
 def start_pings(guest, *addresses):
@@ -108,7 +113,7 @@ def own_namespace(host):
 @pytest.mark.alone
 @pytest.mark.both_datapaths
 def test_three_vms_on_default_are_adopted_and_given_back(host, stack):
-    start_default(host)
+    start_default(host, DEFAULT)
     guests = {"web": boot(host, "web"), "db": boot(host, "db")}
     guests["fixed"] = boot(host, "fixed", f"{ADDRESSES['fixed']}/24,{GATEWAY}")
     web, db, _ = guests.values()
@@ -120,32 +125,36 @@ def test_three_vms_on_default_are_adopted_and_given_back(host, stack):
     definitions = [host.virsh(command, "default") for command in ("net-dumpxml", "net-info")]
     assert "vswitchctl adopt default" in stack.cli("status")
 
-    def assert_guests_talk(word):
+    def assert_connections_work(word):
         web.run(f"seq 30000 >>/sent; echo {word} >>/sent")
         until(lambda: web.succeeds(f"grep -q {word} /echoed"), "the connection between the guests works")
+        assert_echoes(to_outside, word)
 
     with listen(host.machine.path("/run/netns/lan"), OUTSIDE, 9) as server:
-        assert_guests_talk("before")
-        web.run(f"(sleep 900 | nc {OUTSIDE} 9 &)")
-        with accept(server):
-            said = adopt(host, "default")
-        assert f"cuts 1 open connection from web to {OUTSIDE}:9" in said
-        assert [host.master(host.tap(name, MACS[name])) for name in guests] == ["", "", ""]
-        assert said.count(" answers") == 3, said
-        assert_guests_talk("adopted")
-        assert db.succeeds("udhcpc -qn -s /lease")
-        assert address_of(db) == peers["web"]
-        reaches(db, "www", "fixed.lab.test", HOST)
-        assert "192.0.2.77" in db.run("nslookup -type=a files")[1]
-        assert "kept" in db.run("nslookup -type=txt note.lab.test")[1]
-        assert "adopt" not in stack.cli("status")
-        db.run(f"(sleep 900 | nc {OUTSIDE} 9 &)")
-        with accept(server):
+        db.run(f"(nc {OUTSIDE} 9 -e cat &)")
+        with accept(server) as to_outside:
+            assert_connections_work("before")
+            said = adopt(host, "default", "--keep-nat")
+            assert not re.search("cuts|warning", said), said
+            assert [host.master(host.tap(name, MACS[name])) for name in guests] == ["", "", ""]
+            assert said.count(" answers") == 3, said
+            assert_connections_work("adopted")
+            assert addresses_of(stack, "web") == ([f"{ADDRESSES['web']}/24"], "lease")
+            assert addresses_of(stack, "fixed") == ([f"{ADDRESSES['fixed']}/24"], "arp")
+            stack.cli("trace", "fixed", "web")
+            assert db.succeeds("udhcpc -qn -s /lease")
+            assert address_of(db) == peers["web"]
+            reaches(db, "www", "www.lab.test", HOST)
+            assert "kept" in db.run("nslookup -type=txt note.lab.test")[1]
+            assert "adopt" not in stack.cli("status")
+            publish(host, stack, "default/db:7")
+            with connect(host.machine.path("/run/netns/lan"), HOST, 7007, scaled(10)) as forwarded:
+                assert_echoes(forwarded, "forwarded")
+            assert_connections_work("published")
             said = stack.cli("destroy", "default", "--yes")
+            assert_connections_work("returned")
     assert "back to Linux bridge 'virbr0'" in said
-    assert f"cuts 1 open connection from db to {OUTSIDE}:9" in said
-    assert not re.search("unplugs|lost|disconnected|from web to db", said), said
-    assert_guests_talk("returned")
+    assert not re.search("unplugs|disconnected|from web to db", said), said
     reaches(db, "www")
     for name, guest in guests.items():
         assert host.master(host.tap(name, MACS[name])) == "virbr0"
@@ -161,12 +170,12 @@ def assert_forward_works_inside(host, guest):
 
 
 def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
-    start_default(host)
+    start_default(host, DEFAULT)
     adopt(host, "default")
+    assert not [device for device in host.links() if device.startswith("exit-")]
     guest = boot(host, "late")
-    reaches(guest, OUTSIDE, "late")
+    reaches(guest, OUTSIDE)
     address = address_of(guest)
-    until(lambda: address in host.virsh("domifaddr", "late"), "libvirt knows the lease")
     with listen(own_namespace(host), GATEWAY, 9) as server:
         guest.run(f"(echo | nc {GATEWAY} 9 &)")
         with accept(server) as connection:
@@ -174,80 +183,199 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     for command in (f"trace late {OUTSIDE}", "trace host late", "trace late host", "ping host late"):
         stack.cli(*command.split())
     assert "access.opened" not in stack.cli("events")
-    assert RESTORE_NAT not in stack.call("destroy", "default").stdout
 
-    text = (host.directory / "adopted.yaml").read_text()
-    stack.apply_text(text.replace("  edge:\n", "  edge:\n    forwards: {port: 7007, to: 'default/late:7'}\n"))
+    assert "firewall" not in publish(host, stack, "default/late:7")
     for client in (host.machine.path("/run/netns/lan"), own_namespace(host)):
         with connect(client, HOST, 7007, scaled(10)) as connection:
             assert_echoes(connection, "forwarded")
+            assert (OUTSIDE if "lan" in str(client) else HOST) in guest.run("netstat -tn")[1]
     assert_forward_works_inside(host, guest)
     assert "to the port of late" in stack.cli("trace", HOST, HOST, "--tcp", "7007")
-    host.run("nft", "flush", "ruleset")
-    assert_forward_works_inside(host, guest)
+    assert is_open(host, address)
+    for command in ("trace host late --tcp 7", f"trace late {OUTSIDE} --tcp 7", "verify"):
+        stack.cli(*command.split())
     assert not stack.get("/status")["problems"]
-    assert RESTORE_NAT in stack.call("destroy", "default").stdout
-    assert "NAT hides them" not in stack.call("doctor").stdout
-    host.run("nft", BLOCK.replace("VM", address))
-    reaches(guest, OUTSIDE)
-    assert "NAT hides them" in " ".join(stack.call("doctor").stdout.split())
-    stack.cli("acl", "add", "vms", "--from", "any", "--tcp", "80", "--action", "deny", "--yes")
-    with pytest.raises(TimeoutError):
-        connect(own_namespace(host), address, 80, 2).close()
 
-    host.run("ip", "link", "set", "virbr0", "address", "52:54:00:00:00:99")
-    until(lambda: "Correct the network's key 'adopted'" in stack.call("status").stdout, "status notices")
+    # The owner's rules see the VM, even if it sends its packets to the router's MAC address.
+    host.run("iptables", "-I", "FORWARD", "-s", address, "-j", "DROP")
+    assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
+    router = next(
+        entry["mac"] for entry in stack.json("macs") if entry["network"] == "default" and not entry["bridge"]
+    )
+    guest.run(f"arp -s {GATEWAY} {router}")
+    assert not guest.succeeds(f"ping -c1 -W1 {OUTSIDE}")
+    guest.run(f"arp -d {GATEWAY}")
+    stack.cli(*DENY_ECHO)
+    assert not is_open(host, address)
+    assert fetch(host, address) == "late"
+
+    text = (host.directory / "adopted.yaml").read_text()
+    stack.apply_text(
+        text.replace(
+            "    libvirt: default\n", "    libvirt: default\n    addresses: {late: 192.168.122.40}\n"
+        )
+    )
+    guest.run("ip address flush eth0; udhcpc -qn -s /lease")
+    assert address_of(guest) == "192.168.122.40"
     stack.apply_text(text.replace("libvirt: default", "libvirt: Default"))
     until(lambda: "has no network 'Default'" in stack.call("status").stdout, "status notices the name")
+    assert host.master(host.tap("late", MACS["late"])) == "virbr0"
 
 
-def test_another_machine_on_the_bridge_gets_and_keeps_its_lease_from_libvirt(host, stack):
-    start_default(host)
+def test_the_plan_of_a_forward_prints_the_rule_that_the_firewall_needs(host, stack):
+    start_default(host, DEFAULT)
+    host.run("iptables", "-P", "FORWARD", "DROP")
+    guest = boot(host, "web")
+    assert "warning" not in adopt(host, "default")
+    assert not stack.get("/status")["problems"]
+    said = publish(host, stack, "default/web:80")
+    reaches(guest, OUTSIDE)
+    assert not fetch(host, f"{HOST}:7007", "lan")
+    host.run("sh", "-ec", re.search(r"Run on host \S+: (.*)", said)[1])
+    assert fetch(host, f"{HOST}:7007", "lan") == "web"
+    stack.cli("destroy", "default", "--yes")
     adopt(host, "default")
+    assert "warning" not in publish(host, stack, "default/web:80")
+
+
+def test_the_move_adds_no_filter(host, stack):
+    start_default(host, DEFAULT)
+    host.run("sysctl", "net.bridge.bridge-nf-call-iptables=1")
+    second = Nic(MACS["fixed"], f"{ADDRESSES['fixed']}/24", "bridge", "virbr0")
+    host.define("web", Nic(MACS["web"], "dhcp", "network", "default"), second)
+    web = host.boot("web")
+    db = boot(host, "db")
+    host.run("sh", "-ec", OTHER_MACHINE)
+    reaches(db, ADDRESSES["web"])
+    web.run("ip address add 10.9.0.5/24 dev lo")
+    for number, guest in enumerate((web, db), 1):
+        guest.run(
+            f"ip link add link eth0 name vlan type vlan id 7; ip address add 10.7.0.{number}/24 dev vlan"
+        )
+        guest.run("ip link set vlan up")
+    # The second NIC receives, and the first one replies.
+    db.run(f"arp -s {ADDRESSES['fixed']} {MACS['fixed']}")
+
+    def assert_all_paths_work():
+        for address in ("10.7.0.1", ADDRESSES["fixed"], "10.9.0.5"):
+            fetches = f"timeout {scaled(4):.0f} wget -qO- http://{address}/"
+            until(lambda command=fetches: db.run(command)[1] == "web", f"a page from {address}", scaled(20))
+
+    assert_all_paths_work()
+    adopt(host, "default")
+    assert [host.master(host.tap("web", mac)) for mac in (MACS["web"], MACS["fixed"])] == ["", ""]
+    assert_all_paths_work()
+    # An ACL filters the tagged frames too.
+    stack.cli("acl", "add", "vms", "--from", "any", "--tcp", "80", "--action", "deny", "--yes")
+    reaches(db, "10.7.0.1")
+    assert not db.succeeds("timeout 2 wget -qO- http://10.7.0.1/")
+
+
+def test_an_isolated_nic_stays_in_libvirts_bridge_and_gets_no_rules(host, stack):
+    isolated = "<port isolated='yes'/>"
+    start_default(host, DEFAULT)
+    web = boot(host, "web", extra=isolated)
+    assert "stays in virbr0" in adopt(host, "default")
+    late = boot(host, "late", extra=isolated)
+    db = boot(host, "db")
+    reaches(late, OUTSIDE)
+    reaches(db, ADDRESSES["web"], address_of(late))
+    assert not late.succeeds(f"ping -c1 -W1 {ADDRESSES['web']}")
+    assert [host.master(host.tap(name, MACS[name])) for name in ("web", "late", "db")] == [
+        "virbr0",
+        "virbr0",
+        "",
+    ]
+    until(lambda: not stack.get("/status")["problems"], "status finds no problem")
+    assert "cannot apply to VM 'web'" in stack.call(*DENY_ECHO).stderr
+    text = (host.directory / "adopted.yaml").read_text()
+    forward = "  edge:\n    forwards: {port: 80, to: default/late}\n"
+    assert "cannot forward to VM 'late'" in refusal_of(host, text.replace("  edge:\n", forward))
+    reaches(web, OUTSIDE)
+
+    # If the rules come first, such a VM can have neither them nor its isolation, so it has no network.
+    for name in ("web", "late"):
+        host.virsh("destroy", name)
+        host.virsh("undefine", name)
+    until(lambda: stack.call(*DENY_ECHO).returncode == 0, "the rule is accepted")
+    fixed = boot(host, "fixed", f"{ADDRESSES['fixed']}/24", extra=isolated)
+    until(lambda: "port isolation" in stack.call("status").stdout, "status names the cause")
+    assert not is_open(host, ADDRESSES["fixed"])
+    stack.apply_text(text)
+    reaches(fixed, GATEWAY)
+    port = host.links()[host.tap("fixed", MACS["fixed"])]
+    assert port["master"] == "virbr0" and port["linkinfo"]["info_slave_data"]["isolated"]
+
+
+def test_a_vm_with_rules_waits_for_the_daemon_and_one_without_does_not(host, stack):
+    install_hooks(host)
+    start_default(host, DEFAULT.replace("<name>default", "<name>Lab &amp; net"), "Lab & net")
+    adopt(host, "Lab & net")
+    stack.kill_daemon()
+    reaches(boot(host, "db", source="Lab & net"), OUTSIDE)
+    stack.cli("up")
+    stack.cli(*DENY_ECHO)
+    host.virsh("autostart", "db")
+    assert "autostart" not in stack.call("doctor").stdout
+    stack.kill_daemon()
+    web = boot(host, "web", source="Lab & net")
+    fixed = boot(host, "fixed", f"{ADDRESSES['fixed']}/24", "bridge", "virbr0")
+    assert not fixed.succeeds(f"ping -c1 -W1 {GATEWAY}")
+    assert not address_of(web)
+    stack.cli("up")
+    reaches(web, OUTSIDE, ADDRESSES["fixed"])
+    assert not is_open(host, ADDRESSES["web"]) and not is_open(host, ADDRESSES["fixed"])
+    stack.cli("destroy", "Lab---net", "--yes")
+    assert not host.machine.path("/var/lib/libvirt/vswitchctl").exists()
+
+
+def test_a_network_with_its_own_dhcp_service_leaves_other_machines_to_libvirt(host, stack):
+    start_default(host, DEFAULT)
+    web = boot(host, "web")
+    adopt(host, "default")
+    own_service = (
+        f"adopted: {{ip: {GATEWAY}}}\n    subnets: 192.168.122.0/24\n    dhcp: {{resolvers: {GATEWAY}}}"
+    )
+    text = (host.directory / "adopted.yaml").read_text()
+    rule = "  - {direction: out, action: allow, to: {dns: files.lab.test}}\n"
+    assert "adopted: {ip: ADDRESS}" in refusal_of(host, text + rule)
+    stack.apply_text(text.replace("adopted: true", own_service) + rule)
+    assert web.succeeds("udhcpc -qn -s /lease")
+    assert address_of(web) == ADDRESSES["web"]
+    reaches(web, "web", OUTSIDE)
+    assert "kept" in web.run("nslookup -type=txt note.lab.test")[1]
     host.run("sh", "-ec", OTHER_MACHINE)
     until(lambda: re.search("box0.*forwarding", host.run("bridge", "link")), "the port forwards")
-    # A NAK of the topology's service need not arrive first, so look at all replies.
-    said = host.run("ip", "netns", "exec", "box", "sh", "-c", ASK_FOR_A_LEASE)
-    assert "length 1: ACK" in said, said
-    assert "NACK" not in said, said
 
     def address_of_db():
         return next(iter(re.findall(r"([\d.]+) .* db ", stack.cli("show", "addresses", "default"))), "")
 
     host.define("db", Nic(MACS["db"], "dhcp", "network", "default"))
     until(address_of_db, "the VM has an address")
-    taken = address_of_db()
-    host.run("ip", "-n", "box", "link", "set", "eth0", "address", "52:54:00:bb:00:01")
-    host.run("ip", "netns", "exec", "box", "busybox", "udhcpc", "-fqn", "-t9", "-s/bin/true", "-r", taken)
-    assert re.search(f"52:54:00:bb:00:01 .* {taken}/", host.virsh("net-dhcp-leases", "default"))
     host.virsh("start", "db", "--paused")
-    until(lambda: address_of_db() not in ("", taken), "the VM yields the address")
-    assert "also leased" not in stack.call("status").stdout
-    text = (host.directory / "adopted.yaml").read_text()
-    stack.apply_text(text.replace("addresses: {", f"addresses: {{db: {taken}, "))
-    until(lambda: "also leased to 52:54:00:bb:00:01" in stack.call("status").stdout, "status notices")
+    until(lambda: address_of_db() in host.virsh("net-dhcp-leases", "default"), "libvirt shows the lease")
+    assert host.succeeds("ip", "netns", "exec", "box", "busybox", "udhcpc", "-fqn", "-t9", "-s/bin/true")
 
 
 def test_a_second_network_reaches_the_host_only_with_a_route_back(host, stack):
-    start_default(host)
+    start_default(host, DEFAULT)
+    web = boot(host, "web")
     adopt(host, "default")
     text = (host.directory / "adopted.yaml").read_text().replace("[default]", "[default, dmz]")
     text = text.replace("\nnetworks:\n", "\nnetworks:\n  dmz: {subnets: 10.5.0.0/24, gateway: 10.5.0.1}\n")
-    node = "ns1: {kind: namespace, bridge: ovs-default, interfaces: {eth0: {network: dmz, ip: auto}}}"
+    node = "ns1: {kind: namespace, bridge: ovs-default, interfaces: {eth0: {network: dmz, ip: 10.5.0.9/24}}}"
     text = text.replace("\nnodes:\n", f"\nnodes:\n  {node}\n")
-    said = stack.apply_text(text)
-    assert re.search("ns1:eth0 → the LAN of network default .*not certain", said), said
-    always = f"expect: {{always: [{{from: {{network: dmz}}, to: {{cidr: {HOST}/32}}}}]}}"
-    file = host.directory / "asserted.yaml"
-    file.write_text(text + always)
-    assert "may lack a route" in stack.call("plan", str(file)).stderr
-    until(lambda: re.search("virbr0 state forwarding", host.run("bridge", "link")), "the link forwards")
+    stack.apply_text(text)
     assert host.answers(OUTSIDE)
-    assert not host.pings(HOST)
-    assert "no route back" in stack.cli("trace", "ns1", HOST, code=1)
-    host.run("ip", "route", "add", "10.5.0.0/24", "via", "192.168.122.254")
-    assert host.answers(HOST)
-    stack.cli("trace", "ns1", HOST)
+    reaches(web, "10.5.0.9", OUTSIDE)
+    stack.cli("trace", "web", "ns1")
+    assert not host.pings(GATEWAY)
+    assert "no route back" in stack.cli("trace", "ns1", GATEWAY, code=1)
+    own_address = "adopted: true\n    subnets: 192.168.122.0/24\n    gateway: 192.168.122.253"
+    stack.apply_text(text.replace("adopted: true", own_address))
+    host.run("ip", "route", "add", "10.5.0.0/24", "via", "192.168.122.253")
+    assert host.answers(GATEWAY)
+    stack.cli("trace", "ns1", GATEWAY)
 
 
 @pytest.mark.alone
@@ -275,7 +403,7 @@ def test_a_vm_waits_for_the_spanning_tree_even_if_the_daemon_crashes(host, stack
 
 
 def test_a_running_vm_learns_the_gateway_of_the_network_that_it_joins(host, stack):
-    start_default(host)
+    start_default(host, DEFAULT)
     guest = boot(host, "web", f"{ADDRESSES['web']}/24,{GATEWAY}")
     reaches(guest, GATEWAY)
     former = host.links()["virbr0"]["address"]
@@ -291,8 +419,8 @@ nodes: {{br-t: {{kind: bridge}}}}
     until(lambda: f"{GATEWAY} dev eth0 lladdr 02:" in guest.run("ip neigh")[1], "the idle guest is told")
 
 
-def test_a_host_that_forwards_ports_itself_keeps_the_nat_of_libvirt(host, stack):
-    start_default(host)
+def test_a_host_that_forwards_ports_itself_keeps_those_connections(host, stack):
+    start_default(host, DEFAULT)
     host.run(
         "sh",
         "-ec",
@@ -303,7 +431,7 @@ def test_a_host_that_forwards_ports_itself_keeps_the_nat_of_libvirt(host, stack)
     )
     reaches(boot(host, "web"), GATEWAY)
     with connect(host.machine.path("/run/netns/lan"), HOST, 7007) as connection:
-        assert "leaves NAT to libvirt" in adopt(host, "default")
+        adopt(host, "default")
         assert host.master(host.tap("web", MACS["web"])) == ""
         assert_echoes(connection, "adopted")
         stack.cli("destroy", "default", "--yes", "--no-wait")
@@ -314,22 +442,16 @@ def test_a_host_that_forwards_ports_itself_keeps_the_nat_of_libvirt(host, stack)
 
 
 def test_the_rules_of_the_hosts_owner_still_see_the_vms(host, stack):
-    start_default(host)
+    start_default(host, DEFAULT)
 
     def notes():
         return " ".join(stack.get("/vms:adoption?name=default")["checks"])
 
-    rule = "{ chain c { type filter hook prerouting priority 0; iifname vnet0 drop; }; }"
-    for command, undo, expected in (
-        ("ip rule add iif virbr0 prohibit", "ip rule delete iif virbr0", "routing rules"),
-        (f"nft 'table inet own {rule}'", "nft delete table inet own", "firewall rules in inet own c"),
-        (f"nft 'table ip libvirt_own {rule}'", "nft delete table libvirt_own", "rules in ip libvirt_own c"),
-        (f"nft 'table bridge own {rule}'", "nft delete table bridge own", "such rules in bridge own c"),
-        ("iptables -I LIBVIRT_FWO -i virbr0 -j DROP", "iptables -D LIBVIRT_FWO 1", "ip filter LIBVIRT_FWO"),
-    ):
-        host.run("sh", "-ec", command)
-        assert expected in notes()
-        host.run("sh", "-ec", undo)
+    host.run(
+        "nft", "table bridge own { chain c { type filter hook prerouting priority 0; iifname vnet0 drop; }; }"
+    )
+    assert "such rules in bridge own c" in notes()
+    host.run("nft", "delete table bridge own")
     assert "rules" not in notes()
     block = ("FORWARD", "-s", "192.168.122.96/28", "-d", OUTSIDE, "-j", "DROP")
     host.run("iptables", "-I", *block)
@@ -393,7 +515,42 @@ def test_a_bridged_vm_can_restart_without_the_daemon_and_give_its_address_away(h
     web.run("ip address flush eth0; ip address add 192.0.2.23/24 dev eth0")
     host.run("ip", "-n", "lan", "address", "add", "192.0.2.21/24", "dev", "eth0")
     reaches(db, "192.0.2.21", "192.0.2.23")
-    until(lambda: "write 192.0.2.23 in the file" in stack.call("status").stdout, "status has the remedy")
+    until(lambda: addresses_of(stack, "web") == (["192.0.2.23/24"], "arp"), "the list has the new address")
+    assert "192.0.2.23" in stack.cli("trace", "db", "web")
+    stack.cli("ping", "host", "web")
+    assert not stack.get("/status")["problems"]
+
+
+def test_a_bridged_vm_keeps_its_rules_when_it_is_renamed_or_created_again(host, stack):
+    host.run(
+        "sh",
+        "-ec",
+        f"ip link add br0 address 02:00:00:00:00:10 up type bridge; ip address add {HOST}/24 dev br0",
+    )
+    host.run("ip", "link", "add", "br1", "up", "type", "bridge")
+    boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    adopt(host, "br0")
+    stack.cli(*DENY_ECHO)
+    stack.cli("acl", "add", "vms", "--from", "br0/web", "--tcp", "9", "--action", "deny", "--yes")
+
+    def assert_is_filtered():
+        until(
+            lambda: fetch(host, "192.0.2.21") == "web" and not is_open(host, "192.0.2.21"), "the rule holds"
+        )
+
+    host.virsh("destroy", "web")
+    host.virsh("domrename", "web", "www")
+    host.virsh("start", "www")
+    assert_is_filtered()
+    host.virsh("destroy", "www")
+    host.virsh("undefine", "www")
+    boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    assert_is_filtered()
+    host.virsh("destroy", "web")
+    host.virsh("undefine", "web")
+    boot(host, "web", "192.0.2.21/24", "bridge", "br1")
+    assert host.master(host.tap("web", MACS["web"])) == "br1"
+    assert not fetch(host, "192.0.2.21")
 
 
 def test_a_bridge_that_borrows_the_mac_address_of_a_vms_port_gets_a_remedy(host, stack):

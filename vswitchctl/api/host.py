@@ -119,10 +119,12 @@ class Host:
         self.report = lambda: read_report(settings())
         local_operations = Operations(loop, acl_log.journal)
         self.operations = ClusterOperations(name, local_operations, store, peers.find_absent)
-        self.writer = TopologyWriter(store, self.inventory, self.planner, self.operations, acl_log.journal)
+        self.vms = VmService(local_store, loop)
+        self.writer = TopologyWriter(
+            store, self.inventory, self.planner, self.operations, acl_log.journal, self.vms.convert_adoptions
+        )
         self.files = TopologyFiles(store, settings().pki_dir, settings().state_dir)
         self.history_service = HistoryService(store)
-        self.vms = VmService(local_store, loop)
         self.maintenance = maintenance
         self.link_holds = LinkHolds(store, local_store, loop, peers)
         self.uplink_mtus: Callable[[], dict[str, int]] = lambda: read_uplink_mtus(local_store.read(), name)
@@ -168,7 +170,7 @@ class Host:
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.captures = CaptureService(loop, store, local_store, peers)
-        self.pings = PingService(store, local_store, peers)
+        self.pings = PingService(store, local_store, peers, self.mac_table)
         # `outgoing` sends the connections of migrating VMs to their new hosts.
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)

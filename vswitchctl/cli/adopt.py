@@ -1,4 +1,4 @@
-"""The `adopt` command, which takes over a libvirt network or a Linux bridge while its VMs run."""
+"""The `adopt` command, which moves the running VMs of a libvirt network or a Linux bridge to our switch."""
 
 from __future__ import annotations
 
@@ -30,11 +30,7 @@ def adopt(
         typer.Option("--output", "-o", metavar="FILE", help="The file to write. Default: NAME.yaml."),
     ] = None,
     keep_nat: Annotated[
-        bool,
-        typer.Option(
-            "--keep-nat",
-            help="Leave NAT to libvirt. This cuts no connection, but the router cannot forward ports.",
-        ),
+        bool, typer.Option("--keep-nat", help="This has no effect, because libvirt always keeps its NAT.")
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
     yes: YesOption = False,
@@ -42,15 +38,15 @@ def adopt(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    """Take over a libvirt network or a Linux bridge while its VMs run.
+    """Move the running VMs of a libvirt network or a Linux bridge to Open vSwitch.
 
     The command writes a topology file, shows the plan, asks, applies it, and checks that each VM answers.
-    It changes no XML in libvirt, and 'destroy' gives the VMs back.
+    libvirt keeps its DHCP, DNS and NAT, and 'destroy' gives the VMs back.
     """
     from vswitchctl.model.views.topology_file import StarterView
 
     with context.client(ctx) as client:
-        proposal = client.one("GET", "/vms:adoption", StarterView, name=name, keep_nat=keep_nat)
+        proposal = client.one("GET", "/vms:adoption", StarterView, name=name)
         file = output or Path(Path(proposal.file).name)
         if not (file.is_file() and file.read_bytes() == proposal.text.encode()):
             init_files.check_target(file, force=force)
@@ -70,17 +66,17 @@ def adopt(
 
 def _check_vms(client: Client, topology: str, *, err: bool) -> bool:
     """Print what the probes of the VMs have found, and return whether none has a fault."""
+    from vswitchctl.model.entity_id import Section
     from vswitchctl.model.views.health import Health, HealthView
-    from vswitchctl.model.views.objects import InterfaceView
     from vswitchctl.model.views.ping import PingPair, PingRequest
+    from vswitchctl.model.views.vms import VmView
 
+    nics = [nic for vm in client.list("/vms", VmView) for nic in vm.nics if nic.topology == topology]
+    addressed = {Section.INTERFACES.name_of(nic.entity) for nic in nics if nic.addresses}
     reports = [
         one for one in client.list("/health", HealthView, kind="vm-interface") if one.topology == topology
     ]
     # The health check asks each guest directly with ARP, so only a ping shows that the new path works too.
-    addressed = {
-        one.name for one in client.list("/interfaces", InterfaceView, topology=topology) if one.addresses
-    }
     names = [report.name for report in reports if report.health == Health.OK and report.name in addressed]
     pairs = tuple(PingPair(source=f"{topology}/host", to=f"{topology}/{name}") for name in names)
     results = client.ping(PingRequest(pairs=pairs, count=1)).results if pairs else ()

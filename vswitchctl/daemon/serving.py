@@ -35,6 +35,7 @@ from vswitchctl.diagnostics.telemetry.restarts import RestartEvents
 from vswitchctl.drivers.ovsdb.ovs_locations import OvsLocator
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.features.acl.packet_log import AclLog
+from vswitchctl.features.adoption.handover import TakeoverConverter
 from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.hosts.membership.runtime import start_membership
 from vswitchctl.http_server.limits import limits_of
@@ -138,6 +139,7 @@ def serve_api(
             journal=journal,
             run_dir=settings.run_dir,
         ),
+        TakeoverConverter(local_store, loop, host.writer, host.inventory.past),
         problem_monitor,
         maintenance,
         maintenance.relays,

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import json
+import re
+import subprocess
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.distribution import locate_program
 from vswitchctl.drivers.netlink.nftables import has_any_table
-from vswitchctl.drivers.through_host.table import list_ruleset
+from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
 from vswitchctl.errors import ApplyError
 
 VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}
@@ -70,6 +74,33 @@ def find_dropping_chains(*hooks: str) -> DroppingChains:
         elif drops:
             found.selectively.append(chain)
     return found
+
+
+def find_obstacles(device: str) -> list[str]:
+    """Name the chains that drop forwarded IPv4 packets by default, unless a rule mentions the device."""
+    try:
+        of_iptables = list_iptables_rules()
+        rules = json.dumps([entry for entry in list_ruleset() if _is_foreign_rule(entry)])
+    except (ApplyError, OSError, subprocess.SubprocessError):
+        return []  # The health check reports what the firewall drops.
+    chains = {chain for chain in find_dropping_chains("forward").by_default if chain.family != "ip6"}
+    if any(line.startswith(":FORWARD DROP") for line in of_iptables):  # nft cannot see the legacy backend.
+        chains.add(Chain("ip", "filter", "FORWARD"))
+    prefix, _, _ = device.partition("-")
+    is_mentioned = re.search(rf"{device}|{prefix}-?[*+]", " ".join((rules, *of_iptables)))
+    return [] if is_mentioned else sorted(map(str, chains))
+
+
+def _is_foreign_rule(entry: dict[str, Any]) -> bool:
+    return "rule" in entry and not entry["rule"]["table"].startswith("vswitchctl")
+
+
+def list_iptables_rules() -> list[str]:
+    """Return the lines of iptables-save, or none if that program is not installed."""
+    program = locate_program("iptables-save")
+    if program is None:
+        return []
+    return subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines()
 
 
 def _find_drops(

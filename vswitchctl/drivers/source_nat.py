@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Any, Final
 
+from vswitchctl.drivers.firewall_chains import list_iptables_rules
 from vswitchctl.drivers.through_host.table import list_ruleset
-from vswitchctl.drivers.transit_rules import list_iptables_rules
 from vswitchctl.errors import ApplyError
 
 _ANY_SOURCE: Final = "0.0.0.0/0"
@@ -22,7 +22,9 @@ def lacks_source_nat(subnet: str) -> bool:
         sources = [*_nftables_sources(), *_iptables_sources()]
     except (ApplyError, OSError, subprocess.SubprocessError):
         return False
-    return not any(ip_network(source, strict=False).overlaps(ip_network(subnet)) for source in sources)
+    return not any(
+        ip_network(source, strict=False).overlaps(ip_network(subnet, strict=False)) for source in sources
+    )
 
 
 def _nftables_sources() -> Iterator[str]:

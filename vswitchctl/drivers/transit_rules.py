@@ -10,9 +10,8 @@ import subprocess
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.distribution import locate_program
-from vswitchctl.drivers.firewall_chains import Chain
-from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
+from vswitchctl.drivers.firewall_chains import Chain, list_iptables_rules
+from vswitchctl.drivers.through_host.table import list_ruleset
 from vswitchctl.errors import ApplyError
 
 _LOCAL_HOOKS: Final = ("input", "output")
@@ -72,14 +71,6 @@ def _is_harmless(statement: dict[str, Any]) -> bool:
         extension = statement["xt"] or {}
         return extension.get("type") == "match"
     return statement.keys() <= {"match", "counter", "accept"}
-
-
-def list_iptables_rules() -> list[str]:
-    """Return the lines of iptables-save, or none if that program is not installed."""
-    program = locate_program("iptables-save")
-    if program is None:
-        return []
-    return subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines()
 
 
 def _iptables_chains() -> Iterator[Chain]:

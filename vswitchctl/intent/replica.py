@@ -38,11 +38,13 @@ from vswitchctl.intent.topologies.prepared import Basis
 from vswitchctl.intent.topologies.row_decoding import to_stored
 from vswitchctl.intent.topologies.rows import Key, Part, index_by_key
 from vswitchctl.intent.topologies.tables import APPLIED, CLAIM, CLAIMS, HOST, MEMBER, TOPOLOGY, Table
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, RefusedClaim
 from vswitchctl.model.state.migrated_vms import Move
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import Latest, Steady
+from vswitchctl.topology.adopted_networks import AdoptedNetworks
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.graph.failed_tunnels import NONE_FAILED, FailedLinks
 from vswitchctl.topology.joined_nics import JoinedNodes
@@ -65,6 +67,7 @@ class _Entry:
     The other fields are cached steps that are applied to `stored` in this order:
 
     - `runnable` deals with references to objects that do not exist.
+    - `adopted` adds the facts that libvirt owns about the adopted networks.
     - `joined` adds the VMs that joined a network through libvirt.
     - `claimed` adds the refused claims and the reserved addresses.
     - `current` applies migrations, failed tunnels and the maintenance of hosts.
@@ -74,6 +77,7 @@ class _Entry:
     places: dict[UUID, RowLocation]
     stored: Stored | None = None
     runnable: DanglingReferences = field(default_factory=DanglingReferences)
+    adopted: AdoptedNetworks = field(default_factory=AdoptedNetworks)
     joined: JoinedNodes = field(default_factory=JoinedNodes)
     claimed: Latest[Stored] = field(default_factory=lambda: Latest(_with_notes))
     current: RuntimeState = field(default_factory=RuntimeState)
@@ -92,6 +96,7 @@ class Replica:
         """The names of the VMs that several hosts report. Only their migrations affect the claims."""
         self._refused_claims: Mapping[str, tuple[RefusedClaim, ...]] = {}
         self._reservations: Mapping[str, tuple[Reservation, ...]] = {}
+        self._adopted_facts: Mapping[str, tuple[AdoptedFacts, ...]] = {}
         self._entries: dict[UUID, _Entry] = {}
         self._intent: Mapping[str, Stored] | None = None
         # These return their previous result for an equal value, because the caches compare by identity.
@@ -188,7 +193,9 @@ class Replica:
             self._decide_claims(entries)
         for entry in entries:
             name = entry.part.columns["name"]
-            joined = entry.joined(entry.runnable(self._decoded(entry)), self._members.get(name, ()))
+            runnable = entry.runnable(self._decoded(entry))
+            completed = entry.adopted(runnable, self._adopted_facts.get(name, ()))
+            joined = entry.joined(completed, self._members.get(name, ()))
             refused = self._refused_claims.get(name, ())
             yield name, entry, entry.claimed(joined, refused, self._reservations.get(name, ()))
 
@@ -229,6 +236,9 @@ class Replica:
         self._refused_claims = _reuse_unchanged(self._refused_claims, refused)
         reservations = {name: topology_notes.reservations for name, topology_notes in notes.items()}
         self._reservations = _reuse_unchanged(self._reservations, reservations)
+        self._adopted_facts = {
+            name: notes[name].adopted_facts(hosts[name]) for name in notes.keys() & hosts.keys()
+        }
         self._claims_outdated = False
         self._contested_vms = _find_contested_vms(claims.values())
         self._claim_inputs = inputs, _moves_of(self._contested_vms, handovers)

@@ -20,7 +20,7 @@ from vswitchctl.drivers.tunnel_routes import TunnelRoutes
 from vswitchctl.model.document.device_names import underlay_bridge
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.helper_policy import HelperPolicy, datapaths_without_helpers
-from vswitchctl.model.state.domains import VmFacts
+from vswitchctl.model.state.domains import VmFacts, index_bridges
 from vswitchctl.model.state.host_device import DeviceUse
 from vswitchctl.model.state.host_guard import HostGuard, SiteAddresses
 from vswitchctl.model.state.intent import Intent
@@ -250,6 +250,7 @@ class HostState:
         self._find_mismatches = Latest(find_tap_mismatches)
         self._find_moved_taps = Latest(moved_taps)
         self._same_vms = Steady[VmFacts]()
+        self._libvirt_bridges = Latest(index_bridges)
         self._same_bridges = Steady[frozenset[str]]()
         self._same_namespaces = Steady[Mapping[str, str]]()
         self._same_host_ports = Steady[frozenset[str]]()
@@ -306,6 +307,7 @@ class HostState:
             FAILED_PROBES.value_in(self.submitted),
             self._same_namespaces(netlink.foreign_namespaces),
             datapaths_without_helpers(self._helper_policy, ovs.version),
+            self._libvirt_bridges(() if self.domains is None else self.domains.read().networks),
         )
 
     def _vm_facts(self, libvirt: LibvirtDriver, netlink: ObservedNetlink, ovs: ObservedOvs) -> VmFacts:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
@@ -22,6 +23,7 @@ from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.reachability.addresses import VERSIONS
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import OF_VERSION, PINGS, connection_requests, services
+from vswitchctl.topology.adopted_networks import complete_for_model
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.similar_names import suggest_name
@@ -144,6 +146,7 @@ def _with_present_vms(past: Past, version: Version) -> Stored | None:
     home = present.home if present else ""
     stored = Stored(version.topology, version.entry.number, {}, version.sources, home=home)
     stored = DanglingReferences()(stored)
+    stored = replace(stored, topology=complete_for_model(stored.topology, present.adopted if present else ()))
     if present is None:
         return stored
     return with_joined_nics(stored, place_nics(present, present.joined_nics, stored.topology))

@@ -23,6 +23,7 @@ from vswitchctl.reachability.addresses import (
     MULTICAST,
     ROUTABLE,
     single_addresses,
+    subnets,
 )
 from vswitchctl.reachability.attachments import Attachment, find_attachment
 from vswitchctl.reachability.parties import Party
@@ -71,8 +72,18 @@ class GroupState(Party):
             return ROUTABLE
         return Ranges.union({self.primary_of(index) for index in range(len(self.members))})
 
+    @cached_property
+    def is_leased(self) -> bool:
+        """Check whether the stations are declared, but get their addresses from another DHCP server."""
+        port = self.port
+        if port.has_address or port.is_uplink or self.members[0].is_stand_in:
+            return False
+        return self.site.topology.networks[port.network].external_dhcp
+
     def primary_of(self, index: int) -> Ranges:
         station = self.members[index]
+        if self.is_leased:
+            return subnets(self.site.topology.networks[station.port.network].subnets) or ROUTABLE
         return primary_addresses(station, find_attachment(station, self.site.attachments))
 
     def endpoint_ids(self, addresses: Ranges) -> Ranges:
@@ -154,6 +165,8 @@ class Group:
         yield AddressKind.MULTICAST, multicast
 
     def _primary_ids(self, state: GroupState, own: Ranges) -> Ranges:
+        if state.is_leased:
+            return self.everyone
         if self.is_endpoint:
             return state.endpoint_ids(own)
         if self.is_future:  # The IDs mean 'with some address', which survives a change of the subnet.

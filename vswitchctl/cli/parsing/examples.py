@@ -17,8 +17,8 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
     },
     "init": {"init site.yaml": "Create an initial topology file."},
     "adopt": {
-        "adopt default": "Take over libvirt's default network.",
-        "adopt br0": "Take over the VMs of a Linux bridge.",
+        "adopt default": "Adopt the VMs of libvirt's default network.",
+        "adopt br0": "Adopt the VMs of a Linux bridge.",
     },
     "validate": {
         "validate site.yaml": "List the errors and warnings.",

@@ -7,15 +7,13 @@ therefore renewed whenever the file changes, which it does not on an idle site.
 from __future__ import annotations
 
 import logging
-import os
-import select
-import threading
-from contextlib import closing, suppress
+from contextlib import suppress
 from typing import Final
 
 from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
 from vswitchctl.cluster.database.status_text import parse_status
-from vswitchctl.drivers.netlink.kernel import IN_MODIFY, IN_MOVED_TO, Inotify
+from vswitchctl.drivers.folder_watch import FolderWatch
+from vswitchctl.drivers.netlink.kernel import IN_MODIFY, IN_MOVED_TO
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.rejoin import Membership
@@ -35,29 +33,15 @@ class LogWatch(Worker):
     def __init__(self, settings: Settings) -> None:
         super().__init__("note the state of the Raft log", self._note, SETTLE_SECONDS)
         self._server = IntentServer(settings, REPLY_TIMEOUT)
-        self._events = Inotify(settings.state_dir, IN_MODIFY | IN_MOVED_TO)
-        self._stop_read, self._stop_write = os.pipe()
-        self._listener = threading.Thread(target=self._listen, name="watch the Raft log", daemon=True)
-
-    def start(self) -> None:
-        super().start()
-        self._listener.start()
+        self._watch = FolderWatch(settings.state_dir, IN_MODIFY | IN_MOVED_TO, self._notice)
 
     def close(self) -> None:
-        os.close(self._stop_write)
-        if self._listener.is_alive():
-            self._listener.join()
-        os.close(self._stop_read)
+        self._watch.close()
         super().close()
 
-    def _listen(self) -> None:
-        poll = select.poll()
-        poll.register(self._events, select.POLLIN)
-        poll.register(self._stop_read, select.POLLIN)
-        with closing(self._events):
-            while self._stop_read not in dict(poll.poll()):
-                if any(name == self._server.file.name for name, _ in self._events.names()):
-                    self.wake()
+    def _notice(self, file: str) -> None:
+        if file == self._server.file.name:
+            self.wake()
 
     def _note(self) -> None:
         if not self._server.clustered or self._server.daemon.pid is None:

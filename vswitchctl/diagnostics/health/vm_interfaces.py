@@ -6,15 +6,13 @@ docs/design/virtual-machines.md explains the probes.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import ip_address, ip_network
-from itertools import product
 from typing import Final
 
 from vswitchctl.compiler.checksum_detour import find_detour
 from vswitchctl.compiler.vm_nic_facts import TAP_INTERFACE_TYPES
-from vswitchctl.diagnostics.flows.learned_addresses import LearnedAddresses
+from vswitchctl.diagnostics.flows.vm_addresses import find_vm_addresses
 from vswitchctl.diagnostics.health.causes import dhcp_cause
 from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, HealthSnapshot, is_applied
 from vswitchctl.diagnostics.health.vm_expectations import (
@@ -37,6 +35,7 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
@@ -175,15 +174,19 @@ class InterfaceObserver:
     def _find_leases(
         self, parts: Sequence[ExpectedInterface], snapshot: HealthSnapshot
     ) -> dict[Owner, tuple[str, ...]]:
-        """Return the IPv4 addresses that the routers have learned in networks with 'external_dhcp'."""
-        learned = LearnedAddresses(snapshot.last_pass.desired.ovs.bridges, self._loop)
-        leases = {}
+        """Return the IPv4 addresses that the VMs have from another DHCP server, as far as they are known."""
+        ends = defaultdict[str, list[str]](list)
         for part in parts:
-            stored = snapshot.intent[part.owner.topology]
-            network = stored.topology.networks[part.interface.network]
-            if network.external_dhcp and not part.interface.ip:
-                addresses = learned.of(stored, part.interface.network, part.mac)
-                leases[part.owner] = tuple(_in_ipv4_subnets(addresses, network.subnets))
+            network = snapshot.intent[part.owner.topology].topology.networks[part.interface.network]
+            if network.external_dhcp:
+                ends[part.owner.topology].append(part.name)
+        leases = {}
+        for name, names in ends.items():
+            found = find_vm_addresses(self._loop, snapshot.intent[name], names, may_ask=False)
+            for end, (source, texts) in found.items():
+                ipv4 = tuple(text for text in texts if ":" not in text)
+                if source != "topology" and ipv4:
+                    leases[Owner(name, Section.INTERFACES.id(end))] = ipv4
         return leases
 
     def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> Verdict:
@@ -251,13 +254,6 @@ class InterfaceObserver:
                 ),
             )
         return verdict
-
-
-def _in_ipv4_subnets(addresses: Sequence[str], subnets: Sequence[str]) -> Iterator[str]:
-    """Yield the IPv4 addresses with their prefix lengths, by which a probe searches for a changed address."""
-    for address, subnet in product(map(ip_address, addresses), map(ip_network, subnets)):
-        if subnet.version == 4 and address in subnet:
-            yield f"{address}/{subnet.prefixlen}"
 
 
 def _find_vms_to_reload(

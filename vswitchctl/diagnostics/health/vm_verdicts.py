@@ -110,7 +110,7 @@ def judge_nic(
     # For a NIC in the topology file, the file wins over the VM's XML. A different network in the XML is
     # therefore a fault only if the NIC has joined through its XML, or if the XML names one of our networks.
     names_our_network = nic.type == "network" and nic.source in own_networks
-    xml_must_agree = expected.has_joined or names_our_network
+    xml_must_agree = (expected.has_joined and nic.type != "bridge") or names_our_network
     is_vlan_interface = bool(expected.tag)  # The XML names the network of the NIC, not those of its VLANs.
     if xml_must_agree and not is_vlan_interface and nic.source != expected.libvirt_network:
         return Verdict(

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_interface
 
 from vswitchctl.diagnostics.flows.learned_addresses import LearnedAddresses
 from vswitchctl.diagnostics.flows.packet_fields import Headers, protocol_word
+from vswitchctl.diagnostics.flows.vm_addresses import find_vm_addresses
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import address_of
@@ -63,6 +64,8 @@ def _list_addresses(end: Sender | None, hosts: Hosts, local: LearnedAddresses) -
     if end.ip_interfaces:
         return [*end.addresses(4), *end.addresses(6)]
     host = hosts.host_of(end.bridge)
+    if not host and (known := find_vm_addresses(local.loop, end.stored, [end.end]).get(end.end)):
+        return [str(one.ip) for one in map(ip_interface, known.texts) if not one.is_link_local]
     if not host:
         return local.of(end.stored, end.network, end.mac, end.bridge)
     views = hosts.declared_macs(host, end.topology.name, end.mac)

@@ -188,7 +188,9 @@ def _build_network(network: Any, uri: str) -> LibvirtNetwork:
         forward=parsed.forward,
         virtualport=parsed.virtualport,
         portgroups=parsed.portgroups,
-        subnets=parsed.subnets,
+        addresses=parsed.addresses,
+        mac=parsed.mac,
+        mtu=parsed.mtu,
         problem=parsed.problem,
     )
     if not is_ours(observed.uuid):

@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from vswitchctl import durable
 from vswitchctl.distribution import locate_program
 from vswitchctl.model.state.libvirt_hooks import SELINUX_BOOLEAN, HookFailure, HookState
 
@@ -22,6 +23,9 @@ FAILURE_FILES: Final = tuple(
     Path(f"/run/libvirt/vswitchctl-{kind}-hook.failed") for kind in ("network", "qemu")
 )
 """A hook writes its error into its file, and empties the file when it succeeds again."""
+
+HELD_NICS: Final = Path("/var/lib/libvirt/vswitchctl")
+"""This folder has a file for each topology whose adopted NICs the hook must hold back."""
 
 SELINUX_FS: Final = Path("/sys/fs/selinux")
 
@@ -35,6 +39,23 @@ def read_hook_state() -> HookState:
         lacks_tc=locate_program("tc") is None,
         failures=tuple(_read_failures()),
     )
+
+
+def read_held_nics() -> dict[str, str]:
+    """Return the text of each topology's file. Raises OSError."""
+    return {file.stem: file.read_text() for file in HELD_NICS.glob("*.held")}
+
+
+def write_held_nics(topology: str, text: str | None) -> None:
+    """Replace a topology's file so that it survives a power cut, or delete it. Raises OSError."""
+    file = HELD_NICS / f"{topology}.held"
+    if text is not None:
+        durable.make_directory(HELD_NICS, 0o755)
+        durable.write(file, text.encode(), 0o644)
+        return
+    durable.delete(file)
+    with suppress(OSError):  # Another topology still has a file.
+        HELD_NICS.rmdir()
 
 
 def _read_failures() -> Iterator[HookFailure]:

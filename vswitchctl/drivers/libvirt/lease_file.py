@@ -1,4 +1,4 @@
-"""Write libvirt's DHCP lease file (BRIDGE.status), so that libvirt knows the VMs' IP addresses.
+"""Read libvirt's DHCP leases, and write its lease file (BRIDGE.status) where vswitchctl serves DHCP.
 
 The file is written directly, because libvirt has no API for adding a lease and does not serve DHCP on
 vswitchctl networks.
@@ -10,6 +10,8 @@ in libvirt 9.0 and 11.3).
 from __future__ import annotations
 
 import json
+import math
+import re
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -74,14 +76,31 @@ def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
 
 
 def read_leases(network: LibvirtNetwork) -> list[Lease]:
-    """Return the leases of a network that have not expired. Raises OSError."""
+    """Return the leases of a network that have not expired, the latest last. Raises OSError."""
     file = _find_file(network)
     entries = _read_entries(file) if file else {}
-    return [
-        Lease(entry.get("mac-address", ""), address)
-        for address, entry in entries.items()
-        if not NEVER_EXPIRES < entry.get("expiry-time", NEVER_EXPIRES) < time.time()
-    ]
+    expiries = {address: entry.get("expiry-time") or math.inf for address, entry in entries.items()}
+    current = [address for address, expiry in expiries.items() if expiry >= time.time()]
+    current.sort(key=expiries.__getitem__)
+    return [Lease(entries[address].get("mac-address", ""), address) for address in current]
+
+
+def read_static_hosts(network: LibvirtNetwork) -> list[Lease]:
+    """Return the IPv4 addresses that a network reserves by MAC address. Raises OSError.
+
+    `virsh net-update` sends no event, but rewrites this file for dnsmasq (hostsfileAdd in
+    src/util/virdnsmasq.c).
+    """
+    file = DIRECTORY / f"{network.name}.hostsfile"
+    if _find_file(network) is None or not file.exists():
+        return []
+    entries = re.findall(r"^([0-9A-Fa-f:]+),([0-9.]+)(?:,|$)", file.read_text(errors="replace"), re.MULTILINE)
+    return [Lease(normalise_mac(mac), address) for mac, address in entries]
+
+
+def normalise_mac(text: str) -> str:
+    """Normalise the MAC address of a static host, which libvirt keeps as it was typed."""
+    return text and ":".join(byte.zfill(2) for byte in text.lower().split(":"))
 
 
 def _read_entries(file: Path) -> dict[str, dict[str, Any]]:

@@ -1,46 +1,20 @@
-"""Read the definition and the leases of a libvirt network that is to be adopted.
-
-libvirt's "Network XML format" describes the elements. The network keeps running, so the settings that only
-concern the host, IPv6, TFTP or the answers of libvirt's DNS server stay in effect without being read.
-"""
+"""Read and change the DHCP settings of an adopted libvirt network. See libvirt's "Network XML format"."""
 
 from __future__ import annotations
 
 import xml.etree.ElementTree as ET
-from collections.abc import Iterator
-from contextlib import closing
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface
-from typing import Final, NamedTuple
-from xml.parsers import expat
+from typing import Any, Final, NamedTuple
 
 import libvirt
 
 from vswitchctl.drivers.libvirt import xml
-from vswitchctl.errors import UserError
+from vswitchctl.drivers.libvirt.lease_file import normalise_mac
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.domains import LibvirtNetwork
-from vswitchctl.shell_words import shell_command
-
-_DNSMASQ: Final = "{http://libvirt.org/schemas/network/dnsmasq/1.0}"
-
-_KNOWN_ELEMENTS: Final = {
-    "name", "uuid", "title", "description", "metadata", "forward", "bridge", "mac", "mtu", "domain", "dns",
-    "ip", "route", "portgroup", "port", "bandwidth", "vlan", f"{_DNSMASQ}options",
-}  # fmt: skip
-
-_DNS_OPTIONS: Final = {
-    "address", "server", "local", "cname", "host-record", "srv-host", "txt-record", "ptr-record", "mx-host",
-    "addn-hosts", "no-hosts", "no-resolv", "cache-size", "log-queries", "log-facility", "log-dhcp",
-}  # fmt: skip
-"""These options of dnsmasq(8) do not change its DHCP replies."""
-
-_LOST_SETTINGS: Final = {
-    "bandwidth": "the limit has no effect on Open vSwitch, where the key 'qos' replaces it",
-    "vlan": "the VLANs of a Linux bridge's ports are not carried over",
-    "port[@isolated='yes']": "port isolation has no effect on Open vSwitch, where an ACL replaces it",
-    "portgroup/*": "the settings of a port group have no effect on Open vSwitch",
-    "bridge[@macTableManager='libvirt']": "libvirt would tie each MAC address to a port of its bridge",
-}
 
 _SECONDS: Final = {"seconds": 1, "minutes": 60, "hours": 3600}
 _MAX_LEASE_SECONDS: Final = 365 * 86400
@@ -56,69 +30,87 @@ class KnownHost(NamedTuple):
 
 @dataclass(frozen=True)
 class Definition:
-    """The IPv4 settings of a network. `has_nat_rules` is true if its NAT names a device or an address."""
+    """The IPv4 settings of a network. `dhcp_keys` has them as keys of a topology's `dhcp`."""
 
-    address: IPv4Interface | None
-    has_dhcp: bool
-    has_ipv6: bool
-    has_nat_rules: bool
     ranges: tuple[str, ...]
     hosts: tuple[KnownHost, ...]
     records: tuple[KnownHost, ...]
+    leases: tuple[KnownHost, ...]
     dhcp_keys: dict[str, str | int]
 
 
-def read_definition(network: LibvirtNetwork) -> tuple[Definition, list[KnownHost]]:
-    """Return the settings and the IPv4 leases of a running network, oldest first. Raises UserError."""
-    try:
-        with closing(libvirt.openReadOnly(network.uri)) as connection:
-            handle = connection.networkLookupByUUIDString(network.uuid)
-            text = handle.XMLDesc(0)
-            rows = sorted(handle.DHCPLeases(), key=lambda row: row["expirytime"])
-    except libvirt.libvirtError as error:
-        raise UserError(f"cannot read network '{network.name}' from libvirt: {error}") from error
-    leases = [KnownHost(row["mac"], row["hostname"] or "", row["ipaddr"]) for row in rows]
-    return parse_definition(network.name, text), [lease for lease in leases if ":" not in lease.ip]
-
-
-def parse_definition(name: str, text: str) -> Definition:
-    """Parse the output of `virsh net-dumpxml`. Raises UserError if a setting cannot be carried over."""
-    root = xml.read(text)
-    _refuse_lost_settings(name, root, text)
-    ipv4 = _ipv4_elements(root)
-    ip = ipv4[0] if ipv4 else ET.Element("ip")
+def read_definition(network: LibvirtNetwork) -> Definition:
+    """Return the settings and the leases of a running network. Raises ApplyError."""
+    with _open(network) as handle:
+        root = xml.read(handle.XMLDesc(0))
+        leases = [KnownHost(row["mac"], row["hostname"] or "", row["ipaddr"]) for row in handle.DHCPLeases()]
+    _, ip = next(_list_dhcp_elements(root), (0, ET.Element("ip")))
     records = []
     for host in root.findall("dns/host"):
         records += [KnownHost("", node.text or "", host.get("ip", "")) for node in host.findall("hostname")]
     return Definition(
-        address=_parse_address(ip) if ipv4 else None,
-        has_dhcp=ip.find("dhcp") is not None,
-        has_ipv6=len(root.findall("ip")) > len(ipv4),
-        has_nat_rules=bool(root.findall("forward[@dev]") or root.findall("forward/nat/address")),
         ranges=tuple(f"{node.get('start')}-{node.get('end')}" for node in ip.findall("dhcp/range")),
-        hosts=tuple(
-            KnownHost(_parse_mac(node.get("mac", "")), node.get("name", ""), node.get("ip", ""))
-            for node in ip.findall("dhcp/host")
-        ),
+        hosts=tuple(map(_parse_host, ip.findall("dhcp/host"))),
         records=tuple(records),
+        leases=tuple(leases),
         dhcp_keys=dict(_dhcp_keys(root, ip)),
     )
 
 
-def _ipv4_elements(root: ET.Element) -> list[ET.Element]:
-    return [node for node in root.findall("ip") if ":" not in node.get("address", "")]
+def add_static_hosts(network: LibvirtNetwork, hosts: Collection[KnownHost]) -> None:
+    """Make libvirt's DHCP server give each NIC its address, also after a restart. Raises ApplyError.
+
+    A static host replaces those that have its MAC address or its IP address.
+    """
+    with _open(network) as handle:
+        for host in hosts:
+            for index, ip in _list_dhcp_elements(xml.read(handle.XMLDesc(0))):
+                if IPv4Address(host.ip) in IPv4Interface(xml.parse_address(ip)).network:
+                    _add_static_host(handle, index, ip, host)
 
 
-def _parse_mac(text: str) -> str:
-    """Normalise the MAC address of a static host, which libvirt keeps as it was typed."""
-    return text and ":".join(byte.zfill(2) for byte in text.lower().split(":"))
+def _add_static_host(handle: Any, index: int, ip: ET.Element, host: KnownHost) -> None:
+    present = {_parse_host(node): node for node in ip.findall("dhcp/host")}
+    if any((other.mac, other.ip) == (host.mac, host.ip) for other in present):
+        return
+    flags = libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
+    if handle.isPersistent():
+        flags |= libvirt.VIR_NETWORK_UPDATE_AFFECT_CONFIG
+
+    def update(command: int, node: ET.Element) -> None:
+        text = ET.tostring(node, encoding="unicode")
+        handle.update(command, libvirt.VIR_NETWORK_SECTION_IP_DHCP_HOST, index, text, flags)
+
+    name = host.name
+    for other, node in present.items():
+        if other.mac == host.mac:
+            name = other.name or name
+        if other.mac == host.mac or other.ip == host.ip:
+            update(libvirt.VIR_NETWORK_UPDATE_COMMAND_DELETE, node)
+        elif other.name == name:  # libvirt refuses a second host with that name.
+            name = ""
+    attributes = {key: value for key, value in host._replace(name=name)._asdict().items() if value}
+    update(libvirt.VIR_NETWORK_UPDATE_COMMAND_ADD_LAST, ET.Element("host", attributes))
 
 
-def _parse_address(node: ET.Element) -> IPv4Interface:
-    """Parse an <ip> element. Without a prefix length, libvirt takes that of the address's class (RFC 791)."""
-    address = IPv4Address(node.get("address"))
-    by_class = {0b10: 16, 0b11: 24}.get(int(address) >> 30, 8)
-    return IPv4Interface(f"{address}/{node.get('prefix') or node.get('netmask') or by_class}")
+@contextmanager
+def _open(network: LibvirtNetwork) -> Iterator[Any]:
+    try:
+        with closing(libvirt.open(network.uri)) as connection:
+            yield connection.networkLookupByUUIDString(network.uuid)
+    except libvirt.libvirtError as error:
+        raise ApplyError(f"libvirt has refused a request for network '{network.name}': {error}") from error
+
+
+def _list_dhcp_elements(root: ET.Element) -> Iterator[tuple[int, ET.Element]]:
+    """Yield each <ip> element with an IPv4 DHCP server, and its position among all <ip> elements."""
+    for index, node in enumerate(root.findall("ip")):
+        if ":" not in node.get("address", "") and node.find("dhcp") is not None:
+            yield index, node
+
+
+def _parse_host(node: ET.Element) -> KnownHost:
+    return KnownHost(normalise_mac(node.get("mac", "")), node.get("name", ""), node.get("ip", ""))
 
 
 def _dhcp_keys(root: ET.Element, ip: ET.Element) -> Iterator[tuple[str, str | int]]:
@@ -139,38 +131,3 @@ def _find_boot_file(ip: ET.Element, bootp: ET.Element) -> str:
     if tftp is None or bootp.get("server") not in (None, ip.get("address")):
         return file
     return file.removeprefix(tftp.attrib["root"].rstrip("/") + "/").lstrip("/")
-
-
-def _find_lost_settings(root: ET.Element) -> Iterator[tuple[ET.Element, str]]:
-    for node in root:
-        if node.tag not in _KNOWN_ELEMENTS:
-            yield node, "vswitchctl does not know this element"
-    for path, reason in _LOST_SETTINGS.items():
-        for node in root.findall(path):
-            yield node, reason
-    if root.find("ip/dhcp") is not None:
-        for node in root.findall("dns[@enable='no']"):
-            yield node, "the DHCP service would announce a DNS server that the VMs do not have now"
-    for node in _ipv4_elements(root)[1:]:
-        yield node, "the host can keep only one IPv4 address in the network"
-    for node in root.findall(f"{_DNSMASQ}options/*"):
-        option, _, _ = node.get("value", "").partition("=")
-        if option not in _DNS_OPTIONS:
-            yield node, "the DHCP service takes no options of dnsmasq, but has the key 'dhcp.options'"
-
-
-def _refuse_lost_settings(name: str, root: ET.Element, text: str) -> None:
-    numbers: list[int] = []
-    parser = expat.ParserCreate()
-    parser.StartElementHandler = lambda *_: numbers.append(parser.CurrentLineNumber)
-    parser.Parse(text, True)
-    line_of = dict(zip(root.iter(), numbers, strict=True))
-    lines = text.split("\n")
-    lost = sorted((line_of[node], reason) for node, reason in _find_lost_settings(root))
-    if lost:
-        listed = ". ".join(f"Line {number}, {lines[number - 1].strip()}: {reason}" for number, reason in lost)
-        raise UserError(
-            f"cannot adopt network '{name}', because it would lose settings. {listed}",
-            "remove them and restart the network. To see the lines, run: "
-            + shell_command("virsh net-dumpxml", name),
-        )

@@ -10,7 +10,7 @@ import re
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 from dataclasses import dataclass
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface
 from typing import Final
 
 from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings
@@ -207,9 +207,10 @@ class Network:
     forward: str = ""
     virtualport: str = ""
     portgroups: tuple[str, ...] = ()
-    subnets: tuple[str, ...] = ()
+    addresses: tuple[str, ...] = ()
     problem: str = ""
     mtu: int = 0
+    mac: str = ""
 
 
 def network(text: str) -> Network:
@@ -225,16 +226,23 @@ def network(text: str) -> Network:
         forward="" if forward is None else (_get(forward, "mode") or "nat"),
         virtualport=_get(root.find("virtualport"), "type"),
         portgroups=tuple(_get(node, "name") for node in root.findall("portgroup")[:MAX_INTERFACES]),
-        subnets=tuple(filter(None, map(_parse_subnet, root.findall("ip")[:MAX_INTERFACES]))),
+        addresses=tuple(filter(None, map(parse_address, root.findall("ip")[:MAX_INTERFACES]))),
         mtu=_parse_number(_get(root.find("mtu"), "size")),
+        mac=_get(root.find("mac"), "address").lower(),
     )
 
 
-def _parse_subnet(node: ET.Element) -> str:
-    """Return the subnet of an <ip> element, such as '10.1.0.0/24', or '' if the element is invalid."""
+def parse_address(node: ET.Element) -> str:
+    """Return the address of an <ip> element, such as '10.1.0.1/24', or '' if the element is invalid."""
     address = _get(node, "address")
     length = _get(node, "prefix") or _get(node, "netmask")
     try:
-        return str(ip_interface(f"{address}/{length}" if length else address).network)
+        return str(ip_interface(f"{address}/{length or _default_prefix_length(address)}"))
     except ValueError:
         return ""
+
+
+def _default_prefix_length(text: str) -> int:
+    """Return the length that libvirt takes from an address's class (virSocketAddrGetIPPrefix, RFC 791)."""
+    address = ip_address(text)
+    return 64 if address.version == 6 else {0b10: 16, 0b11: 24}.get(int(address) >> 30, 8)

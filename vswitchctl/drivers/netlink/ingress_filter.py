@@ -58,6 +58,7 @@ TC_ACT_UNSPEC = 0xFFFFFFFF
 
 TCA_MIRRED_PARMS = 2
 TCA_EGRESS_REDIR = 1
+TCA_INGRESS_REDIR = 3
 MIRRED: Final = struct.Struct("=8xi8xiI")
 """The verdict, the kind of action and the ifindex in `struct tc_mirred` of linux/tc_act/tc_mirred.h."""
 
@@ -84,8 +85,10 @@ PROGRAMS: Final[Mapping[HostFilter, bytes]] = {
     ),
 }
 
-# Outside direct-action mode, the result -1 means that a frame matches, so the action runs (tc-bpf(8)).
-_MATCH_ALL: Final = bpf.assemble([Instruction(bpf.RETURN, 0xFFFFFFFF)])
+MATCHES: Final = 0xFFFFFFFF
+"""Outside direct-action mode, this result means that a frame matches, so the action runs (tc-bpf(8))."""
+
+_MATCH_ALL: Final = bpf.assemble([Instruction(bpf.RETURN, MATCHES)])
 _KINDS: Final = {program: kind for kind, program in PROGRAMS.items()}
 _DIRECT_ACTION: Final = struct.pack("=I", TCA_BPF_FLAG_ACT_DIRECT)
 _PRIORITY_AND_PROTOCOL: Final = (PRIORITY << 16) | socket.htons(ETH_P_ALL)
@@ -126,26 +129,36 @@ def set_filter(index: int, program: bytes) -> bytes:
 def set_kind(index: int, kind: IngressFilter) -> bytes:
     """Return the request that adds one of the filters that protect the host, or atomically replaces it."""
     if isinstance(kind, Redirect):
-        return _set_redirect(index, kind)
+        return set_program(index, _MATCH_ALL, _redirect(TCA_EGRESS_REDIR, kind.ifindex))
     program = kind.program if isinstance(kind, OwnAddresses) else PROGRAMS[kind]
     return set_filter(index, program)
 
 
-def _set_redirect(index: int, kind: Redirect) -> bytes:
+def set_hand_over(index: int, program: bytes, receiver: int) -> bytes:
+    """Return the request for a second, later filter, whose matching frames another device receives."""
+    return set_program(index, program, _redirect(TCA_INGRESS_REDIR, receiver), priority=PRIORITY + 1)
+
+
+def _redirect(direction: int, ifindex: int) -> bytes:
     # The verdict also holds after the target has been deleted, so the frames never reach the host.
-    parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, TCA_EGRESS_REDIR, kind.ifindex))
+    parameters = attribute(TCA_MIRRED_PARMS, MIRRED.pack(TC_ACT_STOLEN, direction, ifindex))
     action = attribute(TCA_ACT_KIND, b"mirred\0") + attribute(TCA_ACT_OPTIONS | NLA_F_NESTED, parameters)
     actions = attribute(FIRST_ACTION | NLA_F_NESTED, action)
-    return set_program(index, _MATCH_ALL, attribute(TCA_BPF_ACT | NLA_F_NESTED, actions))
+    return attribute(TCA_BPF_ACT | NLA_F_NESTED, actions)
 
 
 def set_program(
-    index: int, program: bytes, verdict_attribute: bytes, hook: int = INGRESS_HOOK, handle: int = HANDLE
+    index: int,
+    program: bytes,
+    verdict_attribute: bytes,
+    hook: int = INGRESS_HOOK,
+    handle: int = HANDLE,
+    priority: int = PRIORITY,
 ) -> bytes:
     """Return the request that adds or replaces vswitchctl's filter on a hook, or on a qdisc with classes."""
     length = struct.pack("=H", len(program) // bpf.INSTRUCTION_BYTES)
     options = attribute(TCA_BPF_OPS_LEN, length) + attribute(TCA_BPF_OPS, program) + verdict_attribute
-    body = _filter(index, hook, handle) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
+    body = _filter(index, hook, handle, priority) + attribute(TCA_OPTIONS | NLA_F_NESTED, options)
     return request(rtnl.RTM_NEWTFILTER, NLM_F_CREATE | NLM_F_REPLACE, body)
 
 
@@ -199,8 +212,9 @@ def _qdisc(index: int, kind: str) -> bytes:
     return QDISC.pack(0, index, QDISC_HANDLE, TC_H_INGRESS, 0) + attribute(TCA_KIND, kind.encode() + b"\0")
 
 
-def _filter(index: int, hook: int, handle: int) -> bytes:
-    return QDISC.pack(0, index, handle, hook, _PRIORITY_AND_PROTOCOL) + attribute(TCA_KIND, b"bpf\0")
+def _filter(index: int, hook: int, handle: int, priority: int = PRIORITY) -> bytes:
+    priority_and_protocol = (priority << 16) | socket.htons(ETH_P_ALL)
+    return QDISC.pack(0, index, handle, hook, priority_and_protocol) + attribute(TCA_KIND, b"bpf\0")
 
 
 def _dump(channel: Channel, index: int, hook: int) -> list[bytes]:

@@ -57,18 +57,6 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
         channel.run(deletions)  # An entry may have expired in the meantime.
 
 
-def list_masqueraded() -> Iterator[Direction]:
-    """Yield the open TCP and UDP connections whose source the host translates. Raises ApplyError, OSError."""
-    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
-        for _, fields in _dump(channel):
-            original = _parse(fields[CTA_TUPLE_ORIG])
-            tcp = attributes(fields.get(CTA_PROTOINFO, b""), 0).get(CTA_PROTOINFO_TCP, b"")
-            state = int.from_bytes(attributes(tcp, 0).get(CTA_PROTOINFO_TCP_STATE, b""))
-            is_open = original.protocol == socket.IPPROTO_UDP or state == TCP_CONNTRACK_ESTABLISHED
-            if is_open and _parse(fields[CTA_TUPLE_REPLY]).destination != original.source:
-                yield original
-
-
 def _dump(channel: Channel) -> Iterator[tuple[bytes, dict[int, bytes]]]:
     header = HEADER.pack(HEADER.size + NFGENMSG_SIZE, CT_GET, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
     for body in channel.stream(header + bytes(NFGENMSG_SIZE), "connections"):

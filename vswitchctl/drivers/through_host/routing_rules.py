@@ -77,13 +77,6 @@ def matching_rules(destination: Address, sender: Sender) -> list[RoutingRule]:
         return [rule for rule in _read(channel, destination.version) if rule.matches(destination, sender)]
 
 
-def has_rule_for(source: Prefix, device: str) -> bool:
-    """Check whether a rule selects packets by a source in this prefix, or by their arrival on this device."""
-    with closing(Channel(0)) as channel:
-        rules = list(_read(channel, source.version))
-    return any(rule.device == device or (rule.source and rule.source.overlaps(source)) for rule in rules)
-
-
 def read_own_rules() -> set[Prefix]:
     """Return the prefixes for which the host has a rule of vswitchctl."""
     prefixes = set()

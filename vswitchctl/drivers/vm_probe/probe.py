@@ -18,7 +18,7 @@ _THOROUGH_ATTEMPT: Final = 2
 """This attempt, counted from 0, also sends broadcasts, probes former addresses and scans subnets."""
 
 MAX_SEARCHES: Final = 16
-"""The maximum number of address scans in one call of `probe_interfaces`.
+"""The usual limit for the address scans in one call of `probe_interfaces`.
 
 If an interface does not reply at its expected IP address, a scan looks for its actual address.
 """
@@ -59,7 +59,9 @@ class _AwaitedReply(NamedTuple):
     is_ipv6: bool
 
 
-def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeResult:
+def probe_interfaces(
+    targets: Sequence[ProbeTarget], timeout: float, max_searches: int = MAX_SEARCHES
+) -> ProbeResult:
     """Probe VM interfaces until all of them have replied or the timeout has passed.
 
     A dual-stack interface must reply over both IPv4 and IPv6.
@@ -77,7 +79,7 @@ def probe_interfaces(targets: Sequence[ProbeTarget], timeout: float) -> ProbeRes
     with closing(TapSocket()) as taps:
         for attempt in range(MAX_ATTEMPTS):
             for position, (target_index, is_ipv6) in enumerate(sorted(waiting)):
-                search = attempt == _THOROUGH_ATTEMPT and position < MAX_SEARCHES
+                search = attempt == _THOROUGH_ATTEMPT and position < max_searches
                 target = targets[target_index]
                 taps.send(target.device, _probes(target, is_ipv6, attempt, search))
             # Even if sending the probes was slow, leave at least a tenth of the timeout for the replies.

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from vswitchctl.features.acl.checks import check_interface_acls
 from vswitchctl.features.libvirt_networks.checks_addresses import check_assigned_addresses
-from vswitchctl.features.libvirt_networks.checks_adopted import check_adopted
 from vswitchctl.features.libvirt_networks.checks_external_dhcp import check_external_dhcp, check_leased_peers
 from vswitchctl.features.qos.checks import check_interface_profile
+from vswitchctl.model.document.value_types import NAME
 from vswitchctl.model.state.joined_nics import libvirt_names
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.loading.marked_data import shown
 
 
 def check_libvirt_names(subject: Subject) -> Iterator[Issue]:
     """Check that libvirt names are unique, and that each network with port groups has a libvirt name."""
     network_by_name: dict[str, str] = {}
     for name, libvirt_name in libvirt_names(subject.topology).items():
+        if not re.fullmatch(NAME, libvirt_name) and not subject.topology.networks[name].adopted:
+            remedy = "use at most 63 letters, digits, '_', '.' and '-', and begin with a letter or a digit"
+            yield Issue(("networks", name, "libvirt"), f"{shown(libvirt_name)} is not a valid name", remedy)
         if libvirt_name in network_by_name:
             message = (
                 f"the libvirt name '{libvirt_name}' is already used by network "
@@ -49,6 +54,6 @@ def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
 
 
 HOOKS = CheckHooks(
-    layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp, check_adopted),
+    layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp),
     policy=(check_port_group_policy, check_leased_peers),
 )

@@ -14,13 +14,12 @@ from vswitchctl.diagnostics.health.causes import range_cause
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.errors import Conflict, Unreachable
-from vswitchctl.features.libvirt_networks.adopted_nat import check_hidden_vms, observe_lost_nat
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
-from vswitchctl.features.libvirt_networks.health_adopted import observe_adopted
 from vswitchctl.features.libvirt_networks.health_overlaps import check_overlaps
 from vswitchctl.features.libvirt_networks.health_stranded_vms import judge_stranded_vms
 from vswitchctl.features.libvirt_networks.health_vm_names import judge_names, observe_names
 from vswitchctl.model.derived import ALL_SECTIONS, derived
+from vswitchctl.model.document.networks import Network
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.health_parts import PartKind
@@ -53,7 +52,7 @@ def judge_ranges(stored: Stored) -> tuple[Fault, ...]:
 
 def _judge_ranges(stored: Stored) -> Iterator[Fault]:
     topology = stored.topology
-    networks = [name for name in libvirt_names(topology) if topology.networks[name].subnets]
+    networks = [name for name in libvirt_names(topology) if _has_pool(topology.networks[name])]
     if not networks:
         return
     used_addresses = _find_used_addresses(stored)
@@ -83,6 +82,10 @@ def _judge_ranges(stored: Stored) -> Iterator[Fault]:
             remedy=remedy,
             cause=range_cause(topology.name, name),
         )
+
+
+def _has_pool(network: Network) -> bool:
+    return bool(network.subnets) and not network.has_libvirt_leases
 
 
 def _find_used_addresses(stored: Stored) -> defaultdict[str, set[str]]:
@@ -161,11 +164,8 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(observe_ranges, ("address-range",), order=110),
             Check(observe_names, ("vm-name",), order=130),
             Check(partial(observe_definitions, sources.loop), ("libvirt",)),
-            Check(partial(observe_adopted, sources.loop), ("libvirt",)),
-            Check(partial(observe_lost_nat, sources.loop), ("libvirt",)),
             Check(partial(observe_stranded_vms, sources), ("vm-interface",)),
             check_on_request(partial(check_overlaps, sources.loop)),
-            check_on_request(partial(check_hidden_vms, sources.loop)),
         ),
     )
 

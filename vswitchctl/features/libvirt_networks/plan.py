@@ -6,14 +6,12 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.feature_hooks import HostChange, HostPlan, PlanHooks, ResourcePlan
-from vswitchctl.features.libvirt_networks.adopted_nat import lost_nat_interruptions
 from vswitchctl.features.libvirt_networks.definitions import NetworkDefinitions
 from vswitchctl.features.libvirt_networks.network_state import (
     find_network_users,
     find_obstacle,
     needs_definition,
 )
-from vswitchctl.features.libvirt_networks.plan_adoption import adoption_interruptions
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
@@ -63,7 +61,7 @@ def plan_networks(plan: HostPlan) -> ResourcePlan:
                 source=plan.stored.source(owner.entity),
             )
             changes.append(change)
-    return ResourcePlan(changes, warnings, list(adoption_interruptions(plan)))
+    return ResourcePlan(changes, warnings)
 
 
 def _describe_change(defined: LibvirtNetwork | None, wanted: ManagedLibvirtNetwork) -> str:
@@ -115,9 +113,6 @@ def renumbered_interfaces(change: HostChange) -> Iterator[InterruptionView]:
             )
 
 
-def _interruptions(change: HostChange) -> Iterator[InterruptionView]:
-    yield from renumbered_interfaces(change)
-    yield from lost_nat_interruptions(change)
-
-
-HOOKS = PlanHooks(interruptions=_interruptions, plan_apply=plan_networks, plan_destroy=removed_networks)
+HOOKS = PlanHooks(
+    interruptions=renumbered_interfaces, plan_apply=plan_networks, plan_destroy=removed_networks
+)

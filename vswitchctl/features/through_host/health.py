@@ -78,7 +78,7 @@ class ExitObserver:
             for transit in host_exit.transits
             if transit.router not in misrouted and devices[transit] & working
         ]
-        dropped, counters = _probe(host_exit, routed)
+        dropped, counters = _probe(host_exit, [] if host_exit.only_forwards else routed)
         drops_inbound = self._drops_inbound(host_exit.device, counters)
         # Each transit stands for one IP version. It is lost if the firewall drops it or it has no route.
         lost = [transit for transit in host_exit.transits if transit in dropped or transit not in routed]

@@ -20,15 +20,18 @@ from vswitchctl.intent.joined_nics.notes import (
     Note,
     split_subject,
 )
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.meter import NUMBERS
+from vswitchctl.model.state.adopted_networks import AdoptedLease
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
 from vswitchctl.model.state.neighbours import LearnedNeighbour
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.addresses.reservations import JoinedAddresses, usable_reservations
+from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.joined_nics import LAST_ZONE
-from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics, entries_by_vm
+from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics, assignees, entries_by_vm
 
 Key = tuple[str, str]
 """A NIC is identified by the UUID of its libvirt domain and by its MAC address."""
@@ -110,6 +113,7 @@ class JoinedNicRowBuilder:
         """
         self._host = host
         self._topology = stored.declared
+        self._effective_networks = stored.topology.networks
         self._all_rows = reported
         """The rows of all hosts, including the rows of NICs that this host no longer has."""
         self._known_rows = known
@@ -129,8 +133,7 @@ class JoinedNicRowBuilder:
         self._locked_addresses = defaultdict[tuple[str, str], list[str]](list)
         """The addresses that other hosts have locked, by network and domain."""
         self._reservations: list[Reservation] = []
-        self.leases: Mapping[str, str] = {}
-        """The addresses that libvirt has leased in the adopted networks, by MAC address."""
+        self.leases: Collection[AdoptedLease] = ()
         self.neighbours: Collection[LearnedNeighbour] = ()
 
     # Only a new or changed NIC needs the following indexes.
@@ -220,6 +223,8 @@ class JoinedNicRowBuilder:
         """Check cheaply that `_build_row` would return the only row of a NIC unchanged."""
         if row.host != self._host or row.domain in self._ranked_vms or not _describes(row, nic):
             return False
+        if self._has_libvirt_leases(nic.network):
+            return row.ip == self._follow_libvirt(nic)
         if (nic.network, nic.domain) in self._locked_addresses or (nic.domain, nic.mac) in self._assigned:
             return False
         return self._address_pool(nic.network).keeps((nic.domain, nic.mac), nic.mac, row.ip)
@@ -278,6 +283,8 @@ class JoinedNicRowBuilder:
 
     def _allocate_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> _Allocation:
         """Allocate the IP addresses of a NIC, and prefer those that it had before."""
+        if self._has_libvirt_leases(nic.network):
+            return _Allocation(ip=self._follow_libvirt(nic))
         pool = self._address_pool(nic.network)
         holder = (nic.domain, nic.mac)
         former_addresses = self._former_addresses(nic, former)
@@ -290,8 +297,7 @@ class JoinedNicRowBuilder:
         current = former_addresses if former in self._current_row_set else []
         try:
             earlier = [*former_addresses, *on_other_hosts]
-            if nic.mac in self.leases:
-                earlier.append(self.leases[nic.mac])
+            earlier += [lease.address for lease in self._leases_by_nic.get((nic.network, nic.mac), ())]
             addresses = pool.assign(holder, nic.mac, current, earlier, self._assigned.get(holder, ()))
             return _Allocation(ip=" ".join(addresses))
         except Conflict as error:
@@ -299,6 +305,43 @@ class JoinedNicRowBuilder:
         finally:
             # The other hosts still list these addresses for the NIC, so no other NIC may get them.
             pool.hold(holder, on_other_hosts)
+
+    def _has_libvirt_leases(self, name: str) -> bool:
+        return name in self._topology.networks and self._topology.networks[name].has_libvirt_leases
+
+    @cached_property
+    def _leases_by_nic(self) -> Mapping[tuple[str, str], list[AdoptedLease]]:
+        leases = defaultdict[tuple[str, str], list[AdoptedLease]](list)
+        for lease in self.leases:
+            leases[lease.network, lease.mac].append(lease)
+        return leases
+
+    @cached_property
+    def _fixed_in_file(self) -> set[tuple[str, str]]:
+        """Return the network and the address of each address that the file gives to anyone."""
+        fixed = set(assignees(self._topology))
+        for interface in self._topology.endpoints().values():
+            fixed.update((interface.network, address) for address in interface.bare_ips)
+        return fixed
+
+    def _follow_libvirt(self, nic: JoiningNic) -> str:
+        """Return a NIC's lease from libvirt, or else the address that the file or libvirt fixes for it.
+
+        An address that the file gives to another NIC is left out, because the NIC would be refused with it.
+        """
+        assigned = self._assigned.get((nic.domain, nic.mac), ())
+        subnets = index_subnets(self._effective_networks[nic.network].subnets)
+        leased: list[str] = []
+        reserved: list[str] = []
+        for lease in self._leases_by_nic.get((nic.network, nic.mac), ()):
+            address = strip_prefix_length(lease.address)
+            if address in assigned or (nic.network, address) not in self._fixed_in_file:
+                (reserved if lease.is_reserved else leased).append(lease.address)
+        written = []
+        for address in assigned:
+            if subnet := subnets.find(ip_address(address)):
+                written.append(f"{address}/{subnet.prefixlen}")
+        return " ".join(leased or written or reserved)
 
     def _former_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> list[str]:
         """Return the addresses that a NIC had in its network, from its former row or its VM's locks."""
@@ -318,11 +361,8 @@ class JoinedNicRowBuilder:
 
     def _leased_to_others(self, name: str) -> list[str]:
         """Return the addresses of the other machines on the Linux bridge of an adopted network."""
-        network = self._topology.networks.get(name)
-        if network is None or network.host_ip is None:
-            return []
         macs = {nic.mac for nic in self._nics}
-        return [address for mac, address in self.leases.items() if mac not in macs]
+        return [lease.address for lease in self.leases if lease.network == name and lease.mac not in macs]
 
     def _learned_from_others(self, name: str) -> list[str]:
         macs = {nic.mac for nic in self._nics}

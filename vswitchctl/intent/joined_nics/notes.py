@@ -1,11 +1,12 @@
 """Record which host owns each VM that joined a network through libvirt.
 
-The records are called notes, and are stored in table Member. There are five kinds:
+The records are called notes, and are stored in table Member. There are six kinds:
 - A lock reserves a value, such as an IP address, for a VM.
 - A handover passes a VM to another host.
 - A dispute rejects another host's claim on a VM.
 - A veto rejects all claims on a host's VMs in advance, so that it holds while the host's daemon is stopped.
 - A reservation keeps the IP addresses that a NIC has lost for the NIC's MAC address.
+- An adoption has the facts that libvirt owns about an adopted network.
 
 A host can write anything into its own rows, so no column proves which host reserved a value first. The row
 UUID of a lock is therefore a hash of the reserved value. ovsdb-server refuses a second row with the same UUID
@@ -19,13 +20,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Set
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 from uuid import UUID, uuid5
+
+from pydantic import ValidationError
 
 from vswitchctl.drivers.ovsidl import read_decoded
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import MEMBER
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.state.reservations import Reservation
@@ -37,6 +42,7 @@ HANDOVER = "handover"
 DISPUTE = "dispute"
 VETO = "veto"
 RESERVATION = "reservation"
+ADOPTION = "adoption"
 VOID = "void"
 """Marks an invalid lock. A lock is valid only if its row UUID is the hash of the value that it reserves."""
 
@@ -54,13 +60,14 @@ _LOCK_NAMESPACE: Final = UUID("76737769-7463-4863-b46c-6d656d626572")
 class Note(NamedTuple):
     """A database record that `host` has written about the ownership of a VM.
 
-    `domain` is the UUID of the VM. There are five kinds of records:
+    `domain` is the UUID of the VM. There are six kinds of records:
     - A lock reserves the value `subject`, such as an IP address, for the VM.
     - A handover passes the VM to `other_host`.
     - A dispute states that `host` has the VM, so the current rows of `other_host` give no right to it.
     - A veto names no VM, and states that no row of another host gives a right to any VM of `host`.
     - A reservation lists a network, a MAC address and its IP addresses in `subject`. It has its tenant in
       `other_host`, its report in `domain` and its generation in `since`.
+    - An adoption has its facts in `subject`, as JSON.
     """
 
     host: str
@@ -138,6 +145,10 @@ def reservation_note(topology: str, reservation: Reservation) -> Note:
     )
 
 
+def adoption_note(host: str, topology: str, facts: AdoptedFacts) -> Note:
+    return Note(host, topology, ADOPTION, facts.model_dump_json(exclude_defaults=True), "")
+
+
 def _decode_reservation(note: Note) -> Reservation:
     _, network, mac, *addresses = note.subject.split()
     return Reservation(
@@ -191,6 +202,7 @@ class Notes:
         self.successors = {
             (note.host, note.domain): note.other_host for note in others if note.kind == HANDOVER
         }
+        self._adoptions = [note for note in others if note.kind == ADOPTION]
         self._by_host: dict[str, frozenset[Note]] = {}
         self._disputed = defaultdict[tuple[str, str], set[str]](set)
         for note in others:
@@ -206,6 +218,15 @@ class Notes:
         if host not in self._by_host:
             self._by_host[host] = self.all - {note for note in self.all if note.host != host}
         return self._by_host[host]
+
+    def adopted_facts(self, hosts: Set[str]) -> tuple[AdoptedFacts, ...]:
+        """Return the valid facts that a topology's only host has reported. No host stands for any host."""
+        facts = []
+        for note in self._adoptions:
+            if hosts <= {note.host}:
+                with suppress(ValidationError):  # Another host can write any text into its notes.
+                    facts.append(AdoptedFacts.model_validate_json(note.subject))
+        return tuple(facts)
 
     def disputed_hosts(self, host: str, domain: str) -> Set[str]:
         """Return the hosts whose claims on a VM `host` has rejected."""

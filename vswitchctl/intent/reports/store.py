@@ -38,6 +38,7 @@ from vswitchctl.intent.topologies.tables import APPLIED, ARRIVAL, DEPARTURE, FAI
 from vswitchctl.intent.topologies.write_log import write_once
 from vswitchctl.model.document.placement import HOME, daemons
 from vswitchctl.model.identifiers import split_link_number
+from vswitchctl.model.state.adopted_networks import NO_ADOPTIONS, Adoptions
 from vswitchctl.model.state.hosts import Report, StoredHost, TunnelReport
 from vswitchctl.model.state.joined_nics import JoinedNic, JoiningNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
@@ -160,20 +161,20 @@ class ReportStore(IntentClient):
         nics: Collection[JoiningNic],
         known: Collection[JoinedNic] = (),
         running: Collection[str] = (),
-        leases: Collection[tuple[str, str]] = (),
+        adoptions: Adoptions = NO_ADOPTIONS,
         neighbours: Collection[LearnedNeighbour] = (),
     ) -> None:
         """Report this host's NICs that joined a network through libvirt, and allocate their addresses.
 
         - `known` holds deleted NIC records, so that a NIC gets its earlier addresses and IDs back.
         - `running` lists the UUIDs of the domains that are active on this host and are not leaving it.
-        - `leases` has the MAC and IP addresses of another DHCP server, which stay with their holders.
+        - `adoptions` has the facts and the leases of the adopted networks.
         - `neighbours` has the addresses that the routers have learned, which no other NIC gets.
 
         Raises Unreachable and ApplyError.
         """
         command = JoinedNicsCommand(self._replica, self.host, nics, known, running)
-        command.leases = frozenset(leases)
+        command.adoptions = adoptions
         command.neighbours = frozenset(neighbours)
         # The quota applies only to hosts that reach the database over TLS.
         command.has_quota = self._connection.remote.startswith("ssl:")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from ipaddress import ip_interface
 from typing import Literal, NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
@@ -108,12 +109,12 @@ class Domain:
 
 
 class Addresses(NamedTuple):
-    """The IP addresses that libvirt reports for a NIC, such as '10.1.0.5/24'.
+    """The IP addresses of a NIC, such as '10.1.0.5/24'.
 
-    `source` says whether the addresses come from a DHCP lease, the guest agent or the ARP table.
+    `source` says whether they come from the topology, a lease of libvirt, the guest agent or ARP.
     """
 
-    source: Literal["lease", "agent", "arp"]
+    source: Literal["topology", "lease", "agent", "arp"]
     texts: tuple[str, ...]
 
 
@@ -121,12 +122,12 @@ class Addresses(NamedTuple):
 class LibvirtNetwork:
     """A virtual network that is defined in libvirt.
 
-    - `bridge` is the network's bridge device, if any. `subnets` come from the addresses of that bridge.
+    - `bridge` is the network's bridge device, if any, which has the `addresses` and the `mac` address.
     - `forward` is the forward mode, and is empty for an isolated network.
     - `virtualport` is the virtual port type, such as 'openvswitch'.
     - `portgroups` contains the names of the port groups.
-    - `mtu` is the MTU in the stored definition, and `autostart` is true if the network starts when the host
-      boots. These two fields are filled only for networks that vswitchctl created.
+    - `mtu` is 0 unless the XML sets it. For a network that vswitchctl created, it comes from the stored
+      definition, and `autostart` is true if the network starts when the host boots.
     """
 
     uri: str
@@ -137,10 +138,25 @@ class LibvirtNetwork:
     forward: str = ""
     virtualport: str = ""
     portgroups: tuple[str, ...] = ()
-    subnets: tuple[str, ...] = ()
+    addresses: tuple[str, ...] = ()
     problem: str = ""
     mtu: int = 0
     autostart: bool = False
+    mac: str = ""
+
+    @property
+    def subnets(self) -> tuple[str, ...]:
+        return tuple(str(ip_interface(text).network) for text in self.addresses)
+
+    @property
+    def owns_bridge(self) -> bool:
+        """Check whether the network runs on a Linux bridge that libvirt has created for it."""
+        return self.active and bool(self.bridge) and self.forward != "bridge"
+
+
+def index_bridges(networks: Iterable[LibvirtNetwork]) -> dict[str, str]:
+    """Map the bridge of each running network to the name of that network."""
+    return {network.bridge: network.name for network in networks if network.owns_bridge}
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +170,9 @@ class ObservedDomains:
     domains: tuple[Domain, ...] = ()
     networks: tuple[LibvirtNetwork, ...] = ()
     silent: Mapping[str, str] = field(default_factory=dict)
+
+    def network(self, name: str) -> LibvirtNetwork | None:
+        return next((network for network in self.networks if network.name == name), None)
 
 
 class VifKey(NamedTuple):

@@ -19,5 +19,7 @@ nodes:
 def test_only_a_running_and_separate_network_is_reported() -> None:
     intent = {"t": allocated(load_text(TOPOLOGY).require())}
     subnets = {"twin": "10.1.0.0/16", "stopped": "10.1.0.0/24", "joined": "10.2.0.0/24", "other": "fd00::/64"}
-    networks = [LibvirtNetwork("", name, "", name != "stopped", subnets=(subnets[name],)) for name in subnets]
+    networks = [
+        LibvirtNetwork("", name, "", name != "stopped", addresses=(subnets[name],)) for name in subnets
+    ]
     assert [fault.concern.names for fault in judge_overlaps("", intent, networks)] == [("twin",)]

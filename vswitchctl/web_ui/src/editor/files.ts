@@ -68,7 +68,7 @@ export async function loadStarter(query: { network?: string; subnet?: string } =
 }
 
 /** Return the file that adopts the VMs of a libvirt network or a Linux bridge. */
-export async function loadAdoption(query: { name: string; keep_nat: boolean }) {
+export async function loadAdoption(query: { name: string }) {
   const { file, text, checks } = await body(api.GET("/vms:adoption", { params: { query } }));
   return { ...decodeText(file, text), checks };
 }

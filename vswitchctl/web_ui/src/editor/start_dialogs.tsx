@@ -87,19 +87,12 @@ export function StarterDialog(props: Props) {
 }
 
 export function AdoptionDialog({ candidate, ...props }: Props & { candidate: Schemas["AdoptableView"] }) {
-  const keepNat = {
-    id: "keepNat",
-    label: "Leave NAT to libvirt",
-    control: "checkbox",
-    value: "",
-    hint: "Open connections to the outside then survive, but the router cannot forward ports.",
-  } as const;
   return (
     <StartDialog
       {...props}
-      introduction="The VMs keep running, with their addresses and their XML. The command “vswitchctl destroy” gives them back."
-      fields={candidate.kind === "network" ? [keepNat] : []}
-      load={(answers) => loadAdoption({ name: candidate.name, keep_nat: Boolean(answers.keepNat) })}
+      introduction="The VMs keep running, with their addresses and connections. The command “vswitchctl destroy” gives them back."
+      fields={[]}
+      load={() => loadAdoption({ name: candidate.name })}
     />
   );
 }

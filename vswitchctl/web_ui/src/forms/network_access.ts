@@ -33,7 +33,9 @@ function bridgeOfAdopted({ written }: Subject, network: string): unknown {
   const linuxBridge = keysAt(written, ["nodes"]).find(
     (node) => keyOf(node, "external") && keyOf(node, "network") === network,
   );
-  return linuxBridge && keyOf(linuxBridge, "bridge");
+  if (linuxBridge) return keyOf(linuxBridge, "bridge");
+  const isAdopted = valueAt(written, ["networks", network, "adopted"]);
+  return isAdopted && keysAt(written, ["nodes"]).find((node) => keyOf(node, "kind") === "bridge");
 }
 
 export function askHostPort(form: Form, network: string, sibling: string): FileEdit[] {

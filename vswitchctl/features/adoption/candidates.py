@@ -49,7 +49,7 @@ def list_candidates(
             is_declared = any(VifKey(name, nic.mac) in declared for name in (domain.name, domain.uuid))
             if bridge in guests and not is_declared:
                 guests[bridge].append(Guest(domain, nic))
-    creators = {one.bridge: one for one in domains.networks if one.active and one.forward != "bridge"}
+    creators = {one.bridge: one for one in domains.networks if one.owns_bridge}
     for bridge in sorted(bridges):
         network = creators.get(bridge)
         if network is None or not is_ours(network.uuid):

@@ -1,0 +1,100 @@
+"""Describe each adopted network to its bridges."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import IPv4Address, ip_network
+
+from vswitchctl.compiler.cache import step
+from vswitchctl.compiler.endpoints import mac_number
+from vswitchctl.compiler.feature_hooks import CompileHooks
+from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
+from vswitchctl.compiler.inputs import ZONES
+from vswitchctl.model.document.links import link_id
+from vswitchctl.model.document.nodes import external_bridges
+from vswitchctl.model.document.routers import Router
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.vlan_interfaces import tag_of
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.adopted_networks import FEATURE, AdoptedHost, AdoptedNetwork, AdoptedRouter
+from vswitchctl.model.state.owner import Owner
+from vswitchctl.topology.queries.adopted import adopted_networks, list_router_prefixes
+from vswitchctl.topology.queries.nat import Target, floating_target, target
+from vswitchctl.topology.queries.routing import router_of, uplinks_of
+
+
+@step(forwarding_plan, ZONES, compare=True)
+def _adopted_networks(
+    plan: ForwardingPlan, zones: Mapping[str, int]
+) -> dict[str, tuple[AdoptedNetwork, ...]]:
+    topology = plan.topology
+    by_bridge = defaultdict[str, tuple[AdoptedNetwork, ...]](tuple)
+    for name in adopted_networks(topology):
+        if name not in plan.tags:
+            continue
+        network = AdoptedNetwork(
+            owner=plan.owner(Section.NETWORKS.id(name)),
+            tag=plan.tags[name],
+            link=None,
+            passes_tags=_can_pass_tags(topology, name),
+            host=_describe_host(topology, name),
+            router=_describe_router(topology, name, zones),
+        )
+        links = dict(_list_links(plan, name))
+        for bridge in plan.bridges:
+            by_bridge[bridge] += (network._replace(link=links.get(bridge)),)
+    return dict(by_bridge)
+
+
+def _list_links(plan: ForwardingPlan, network: str) -> Iterator[tuple[str, Owner]]:
+    """Yield each bridge that is linked to an external Linux bridge of the network, with that link."""
+    external = external_bridges(plan.topology.nodes, network)
+    for link in plan.topology.links:
+        for end, bridge in link.ways:
+            if end in external:
+                yield bridge, plan.owner(link_id(link))
+
+
+def _can_pass_tags(topology: Topology, network: str) -> bool:
+    """Check that no uplink and no trunk of a member could take a guest's tag for another network."""
+    members = {split_end(end).node for end, nic in topology.endpoints().items() if nic.network == network}
+    ends = map(split_end, topology.endpoints())
+    has_trunk = any(node in members and tag_of(interface) for node, interface in ends)
+    return not has_trunk and not uplinks_of(topology, network)
+
+
+def _describe_host(topology: Topology, name: str) -> AdoptedHost | None:
+    adopted = topology.networks[name].adopted
+    if adopted is None or adopted.ip is None or adopted.mac is None:
+        return None
+    return AdoptedHost(int(IPv4Address(adopted.ip)), mac_number(adopted.mac))
+
+
+def _describe_router(topology: Topology, network: str, zones: Mapping[str, int]) -> AdoptedRouter | None:
+    name = router_of(topology).get(network)
+    if name is None or not topology.networks[network].is_libvirts:
+        return None
+    router = topology.routers[name]
+    prefixes = map(ip_network, list_router_prefixes(topology, network))
+    return AdoptedRouter(
+        mac=mac_number(topology.gateway_mac(network)),
+        prefixes=tuple((int(prefix.network_address), int(prefix.netmask)) for prefix in prefixes),
+        floating=_list_addresses(floating_target(topology, router, address) for address in router.floating),
+        targets=_list_addresses(_list_forward_targets(topology, router)),
+        zone=zones.get(Section.ROUTERS.id(name), 0),
+    )
+
+
+def _list_forward_targets(topology: Topology, router: Router) -> Iterator[Target | None]:
+    for forward in router.forwards:
+        for text in forward.to:
+            yield target(topology, router, text)
+
+
+def _list_addresses(targets: Iterable[Target | None]) -> tuple[int, ...]:
+    return tuple(sorted({found.address for found in targets if found is not None}))
+
+
+HOOKS = CompileHooks(results={FEATURE: _adopted_networks})

@@ -1,0 +1,133 @@
+"""Convert an adoption of release 0.13.0, which took over DHCP, DNS and NAT, and repeated libvirt's facts.
+
+Only libvirt's definition can tell what `adopt` has copied from what the user has added. A topology that is
+not converted, because that definition cannot be read, is valid too, and keeps its own DHCP and DNS service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_network
+
+from vswitchctl.drivers.libvirt.network_definition import Definition, read_definition
+from vswitchctl.errors import ApplyError
+from vswitchctl.model.document.dhcp import Dhcp
+from vswitchctl.model.document.interfaces import Interface, PortGroup
+from vswitchctl.model.document.links import Link
+from vswitchctl.model.document.networks import Adopted, Network
+from vswitchctl.model.document.nodes import LinuxBridge, external_bridges
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.domains import DEFAULT_MTU, LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.joined_nics import libvirt_name
+from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.runtime.differences import without_keys
+from vswitchctl.topology.addresses.ranges import Span, SpanSet
+from vswitchctl.topology.queries.adopted import adopted_networks
+from vswitchctl.topology.queries.dns_names import names_by_acl
+from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.validate import issues
+
+
+def list_takeovers(topology: Topology, domains: ObservedDomains) -> Iterator[tuple[str, LibvirtNetwork]]:
+    """Yield each network that release 0.13.0 has adopted, if this host runs its libvirt network."""
+    for name in adopted_networks(topology):
+        network = topology.networks[name]
+        if network.libvirt and network.adopted and network.adopted.mac:
+            defined = domains.network(libvirt_name(name, network))
+            if defined is not None and defined.owns_bridge:
+                yield name, defined
+
+
+def convert_document(document: TopologyDocument, domains: ObservedDomains) -> TopologyDocument:
+    topology = document.topology
+    for name, defined in list_takeovers(topology, domains):
+        with suppress(ApplyError):
+            topology = _convert(topology, name, defined, read_definition(defined))
+    return document if topology is document.topology else document.model_copy(update={"topology": topology})
+
+
+def needs_own_service(topology: Topology, name: str, definition: Definition) -> bool:
+    """Check whether the user has added anything that libvirt's DHCP and DNS server would not do."""
+    network = topology.networks[name]
+    if network.dhcp is None:
+        return False
+    interfaces = [nic for nic in topology.endpoints().values() if nic.network == name]
+    users: list[Interface | PortGroup] = [*interfaces, *network.portgroups.values()]
+    for settings in users:
+        if settings.dhcp is not None or not names_by_acl(topology).keys().isdisjoint(settings.acls):
+            return True
+    if any(nic.chosen is not None for nic in interfaces):
+        return True
+    copied = Dhcp.model_validate({**definition.dhcp_keys, "resolvers": [network.host_ip]})
+    if network.dhcp.model_copy(update={"records": {}}) != copied:
+        return True
+    known = (*definition.records, *definition.hosts, *definition.leases)
+    names = {(host.name.lower(), host.ip) for host in known}
+    if any((record, ip) not in names for record, ips in network.dhcp.records.items() for ip in ips):
+        return True
+    pool = SpanSet(map(Span.of, definition.ranges))
+    withheld = set(network.reserved).difference(host.ip for host in known)
+    has_own_range = set(map(Span.of, network.range)) != set(map(Span.of, definition.ranges))
+    return has_own_range or any(pool.overlapping(Span.of(text)) for text in withheld)
+
+
+def _convert(topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition) -> Topology:
+    network = topology.networks[name]
+    if needs_own_service(topology, name, definition):
+        return _with_network(topology, name, network, adopted=Adopted(ip=network.host_ip))
+    static = {host.ip for host in definition.hosts}
+    addresses = {
+        entry: texts
+        for entry, texts in network.addresses.items()
+        if not static.issuperset(map(strip_prefix_length, texts))
+    }
+    served = _with_network(
+        topology, name, network, adopted=Adopted(), dhcp=None, external_dhcp=False, addresses=addresses
+    )
+    # The topology keeps the subnets, its router's address and its routes if anything else refers to them.
+    plain = _without_copies(served, name, defined)
+    has_errors = any(issue.severity == "error" for issue in issues(plain))
+    return _without_bridge(served, name) if has_errors else plain
+
+
+def _without_copies(topology: Topology, name: str, defined: LibvirtNetwork) -> Topology:
+    network = topology.networks[name]
+    changes: dict[str, object] = {"range": (), "reserved": ()}
+    if network.mtu == (defined.mtu or DEFAULT_MTU):
+        changes["mtu"] = DEFAULT_MTU
+    router_name = router_of(topology).get(name)
+    if router_name is not None:
+        router = topology.routers[router_name]
+        if router.networks != (name,):  # The other networks reach the host by this router's address.
+            return _without_bridge(_with_network(topology, name, network, **changes), name)
+        host_ips = set(map(strip_prefix_length, defined.addresses))
+        routes = tuple(
+            route for route in router.routes if route.via not in host_ips and not route.through_host
+        )
+        routers = {**topology.routers, router_name: router.model_copy(update={"routes": routes})}
+        topology = topology.model_copy(update={"routers": routers})
+    own_subnets = set(map(ip_network, defined.subnets))
+    subnets = tuple(text for text in network.subnets if ip_network(text) not in own_subnets)
+    return _without_bridge(
+        _with_network(topology, name, network, subnets=subnets, gateway=(), **changes), name
+    )
+
+
+def _without_bridge(topology: Topology, network: str) -> Topology:
+    """Remove the node of libvirt's bridge, unless the user has given it a setting or a further link."""
+    for name in external_bridges(topology.nodes, network):
+        node = topology.nodes[name]
+        links = [link for link in topology.links if name in link.ends]
+        plain = LinuxBridge(kind="linux-bridge", network=network, external=True)
+        is_plain = node.model_copy(update={"device": None}) == plain
+        if is_plain and len(links) == 1 and links[0] == Link(ends=links[0].ends):
+            rest = tuple(link for link in topology.links if link not in links)
+            return topology.model_copy(update={"nodes": without_keys(topology.nodes, [name]), "links": rest})
+    return topology
+
+
+def _with_network(topology: Topology, name: str, network: Network, **changes: object) -> Topology:
+    networks = {**topology.networks, name: network.model_copy(update=changes)}
+    return topology.model_copy(update={"networks": networks})

@@ -1,0 +1,75 @@
+"""Report an adopted libvirt network that is missing or has lost its NAT, and rules that cannot apply."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
+from vswitchctl.drivers.libvirt.units import restart_command
+from vswitchctl.drivers.source_nat import lacks_source_nat
+from vswitchctl.model.concerns import concerning
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.faults import Fault
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.joined_nics import libvirt_name
+from vswitchctl.model.views.health import LOST_NAT, Health
+from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
+
+
+def observe_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
+    for stored in snapshot.topologies:
+        for facts in stored.adopted:
+            if facts.network in stored.topology.networks and facts.forward == "nat" and facts.bridge:
+                yield from _judge_nat(stored, facts, snapshot.host)
+
+
+def _judge_nat(stored: Stored, facts: AdoptedFacts, host: str) -> Iterator[Fault]:
+    """Advise a restart, because no call makes libvirt create its firewall chains a second time.
+
+    virNetworkUpdate and SIGHUP add the rules again, but fail without the chains (networkSetupPrivateChains
+    in src/network/bridge_driver_linux.c of libvirt 9.0 and 11.3).
+    """
+    if any(lacks_source_nat(address) for address in facts.addresses if ":" not in address):
+        yield Fault(
+            kind="libvirt",
+            name=facts.network,
+            topology=stored.topology.name,
+            entity=Section.NETWORKS.id(facts.network),
+            severity=Health.DOWN,
+            reason=f"the VMs of network {facts.network} do not reach the outside, because libvirt's NAT "
+            "rules are missing, as they are after a reload of the firewall",
+            remedy=f"To restore them without stopping a VM, run: {restart_command()}",
+            cause=f"{LOST_NAT}{host}:{stored.topology.name}/{facts.network}",
+        )
+
+
+def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
+    """Only warn of a missing network, because tools such as Vagrant delete theirs while they need none."""
+    for stored in snapshot.topologies:
+        warning = partial(Fault, area="libvirt", severity=Health.DEGRADED, topology=stored.topology.name)
+        for facts in stored.adopted:
+            network = stored.declared.networks.get(facts.network)
+            if network is not None and network.is_libvirts and not facts.libvirt:
+                yield warning(
+                    check="adopted network",
+                    reason=f"no VM joins network {facts.network}, because libvirt has no network "
+                    f"'{libvirt_name(facts.network, network)}'",
+                    remedy="create it in libvirt, or correct the network's key 'libvirt'",
+                    entity=Section.NETWORKS.id(facts.network),
+                    concern=concerning("network", facts.network),
+                )
+        for issue in find_unenforceable_rules(stored.declared, stored.joined_nics):
+            yield warning(
+                check="adopted filters",
+                reason=issue.message,
+                remedy=issue.remedy,
+                concern=concerning("rules", issue.message),
+            )
+
+
+HOOKS = HealthHooks(
+    lambda _: FeatureHealth(checks=(Check(observe_adopted, ("libvirt",)), check_on_request(check_adopted)))
+)

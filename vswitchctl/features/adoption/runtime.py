@@ -1,0 +1,22 @@
+"""Keep the host's settings for the adopted networks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from vswitchctl.features.adoption.held_nics import HeldNics
+from vswitchctl.features.adoption.routed_replies import RoutedReplies
+from vswitchctl.features.adoption.static_hosts import StaticHosts
+from vswitchctl.reconcile.feature_hooks import RuntimeHooks, SettingContext
+from vswitchctl.reconcile.host_setting import HostSetting
+
+
+def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:
+    if context.libvirt is not None:
+        yield HeldNics()
+        yield RoutedReplies()
+        yield StaticHosts()
+
+
+HOOKS = RuntimeHooks(settings=create_settings)

@@ -1,0 +1,52 @@
+"""Pass the key `addresses` of an adopted libvirt network on to libvirt's DHCP server."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from vswitchctl.drivers.libvirt.network_definition import KnownHost, add_static_hosts
+from vswitchctl.errors import ApplyError
+from vswitchctl.model.entity_id import Section
+from vswitchctl.model.state.domains import LibvirtNetwork
+from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.resources import Owner
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics
+
+_Hosts = frozenset[KnownHost]
+
+
+class StaticHosts(HostSetting[LibvirtNetwork, _Hosts]):
+    """Adds a static host for each entry. It stays when the entry goes, so that the VM keeps its address."""
+
+    name = "the static hosts in libvirt"
+
+    def desired(self, inputs: SettingInputs) -> dict[LibvirtNetwork, Wanted[_Hosts]]:
+        wanted = {}
+        for name, stored in inputs.intent.items():
+            for facts in stored.adopted:
+                network = inputs.domains.network(facts.libvirt) if facts.bridge else None
+                hosts = frozenset(_list_hosts(stored, facts.network))
+                if network is not None and hosts:
+                    wanted[network] = Wanted(hosts, Owner(name, Section.NETWORKS.id(facts.network)))
+        return wanted
+
+    def apply(
+        self, difference: Mapping[LibvirtNetwork, _Hosts | None], inputs: SettingInputs
+    ) -> dict[LibvirtNetwork, Problem]:
+        problems = {}
+        for network, hosts in difference.items():
+            try:
+                add_static_hosts(network, sorted(hosts or ()))
+            except ApplyError as error:
+                problems[network] = Problem("failed", error.message)
+        return problems
+
+
+def _list_hosts(stored: Stored, name: str) -> Iterator[KnownHost]:
+    network = stored.declared.networks.get(name)
+    if network is None or not network.has_libvirt_leases or not network.addresses:
+        return
+    nics = [nic for nic in stored.joined_nics if nic.network == name]
+    for (_, mac), addresses in assigned_to_nics(stored.declared, nics).items():
+        yield from (KnownHost(mac, "", address) for address in addresses if ":" not in address)

@@ -1,1 +1,0 @@
-"""Propose the topology file that takes over a libvirt network or a Linux bridge with its VMs."""
