@@ -41,6 +41,15 @@ def change_with_button(page: Page, name: str) -> None:
     apply_and_keep(page)
 
 
+def finish_deletion(page: Page) -> None:
+    """Carry out the deletion that the open dialog proposes, and accept its offers to delete more."""
+    offers = page.get_by_role("dialog").get_by_role("checkbox")
+    expect(offers.or_(button(page, "Apply")).first).to_be_visible()
+    if not button(page, "Apply").count():
+        preview(page)
+    apply_and_keep(page)
+
+
 def roll_back(page: Page) -> None:
     """Carry out the rollback that the open dialog proposes."""
     dialog = page.get_by_role("dialog")

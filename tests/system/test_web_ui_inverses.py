@@ -10,8 +10,8 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser import FAILED_REQUEST, rows, show
-from tests.support.browser_editor import apply_and_keep, button, preview
-from tests.support.browser_forms import change_with_form, fill_form
+from tests.support.browser_editor import button
+from tests.support.browser_forms import change_with_form, fill_form, finish_deletion
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of, run_script
 
@@ -90,11 +90,7 @@ def delete(page: Page, addition: Addition) -> None:
     if addition.table == "Rules":  # The new network may have got a copy of the rule.
         row = row.filter(has=page.get_by_role("link", name="vms", exact=True))
     row.get_by_role("button", name="Delete").click()
-    has_offer = page.get_by_role("dialog").get_by_role("checkbox")
-    expect(has_offer.or_(button(page, "Apply")).first).to_be_visible()
-    if has_offer.count():
-        preview(page)
-    apply_and_keep(page)
+    finish_deletion(page)
     expect(row).to_have_count(0)
 
 

@@ -50,7 +50,7 @@ def test_the_rows_of_a_forward_lead_to_their_paths_and_outlive_the_visit(
 ) -> None:
     with page_of(browser, shop) as page:
         show(page, "traffic")
-        verdicts = {"translated": "reaches web1", "allowed": "reaches web1", "blocked": "acl web rule 2"}
+        verdicts = {"translated": "port of web1", "allowed": "port of web1", "blocked": "acl web rule 2"}
         listed = {
             verdict: rows(page, "Traffic").filter(has=page.get_by_text(verdict, exact=True))
             for verdict in verdicts
@@ -67,3 +67,25 @@ def test_the_rows_of_a_forward_lead_to_their_paths_and_outlive_the_visit(
             listed[verdict].first.locator("td").first.click()
             expect(page.locator(".verdict")).to_contain_text(sentence)
             page.go_back()
+
+
+def test_each_row_names_a_trace_that_has_its_verdict(shop: Stack) -> None:
+    found = {}
+
+    def are_listed() -> bool:
+        assert ask(PROVIDER, HOST4, 8080, source=FAR4) == f"web1 saw {FAR4}"
+        assert not ask(PROVIDER, HOST4, 2222, source=FAR4, seconds=1)
+        for row in shop.get("/traffic")[0]["traffic"]:
+            if row["source_address"] == FAR4 and row["protocol"] == "tcp":
+                found[row["verdict"], bool(row["interface"])] = row
+        return len(found) == 3
+
+    until(are_listed, "the daemon lists the translation and both verdicts")
+    for row in found.values():
+        ends = {"source": row["trace_source"], "to": row["trace_to"], "port": row["trace_port"]}
+        if row["trace_source"] != FAR4:
+            ends["packet"] = f"ip_src={FAR4}"
+        with shop.http() as http:
+            trace = http.post("/trace", json=ends | {"protocol": "tcp"}).json()
+        assert trace.get("delivered") == (row["verdict"] == "allowed"), (row, trace)
+        assert trace["delivered"] or "acl web rule 2" in trace["sentence"]

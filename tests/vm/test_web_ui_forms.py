@@ -13,7 +13,14 @@ from playwright.sync_api import Browser, expect
 
 from tests.support.browser import assert_accessible, card, rows, show
 from tests.support.browser_editor import apply_and_keep, button, preview
-from tests.support.browser_forms import change_with_button, change_with_form, field, fill_form, submit_form
+from tests.support.browser_forms import (
+    change_with_button,
+    change_with_form,
+    field,
+    fill_form,
+    finish_deletion,
+    submit_form,
+)
 from tests.support.daemon.web_ui import page_of, run_script
 from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.scenarios.everyday_tasks import ECHO_PORT, WITH_VMS, Office, do_everyday_tasks
@@ -119,7 +126,8 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         show(page, "networks")
         before = stack.cli("export", "local")
         change_with_form(page, "Add network", {"Name": "a-third-long-name", "Subnets": "10.8.0.0/24"})
-        change_with_button(page, "Delete network a-third-long-name")
+        button(page, "Delete network a-third-long-name").click()
+        finish_deletion(page)
         assert stack.cli("export", "local") == before
     host.virsh("destroy", "vm1")
 

@@ -23,15 +23,22 @@ def test_a_draft_returns_only_to_its_author_and_ends_with_a_logout(browser, api)
     def create(name: str) -> str:
         return api.tokens.create(NewToken(name=name, role=Role.OPERATOR)).secret
 
-    def replace_token(name: str) -> None:
+    def revoke() -> None:
         (token,) = api.tokens.tokens()
         api.tokens.revoke(token.id)
+
+    def replace_token(name: str) -> None:
+        revoke()
         page.get_by_label("Token").fill(create(name))
         page.get_by_label("Token").press("Enter")
         expect(page.get_by_title(f"token {name}")).to_be_visible()
-        expect(editor(page)).to_contain_text("three-hosts")
+        expect(editor(page)).to_contain_text("name: small")
 
-    link = f"{api.url}/ui/#edit/three-hosts"
+    with api.client(create("setup")) as http:
+        text, headers = "name: small\nnodes: {br0: {kind: bridge}}\n", {"content-type": "application/yaml"}
+        http.put("/topologies/small?wait=20&file=s.yaml", content=text, headers=headers).raise_for_status()
+    revoke()
+    link = f"{api.url}/ui/#edit/small"
     with open_page(browser, link, create("first"), ["status of 401", "net::ERR_.*/api/"]) as page:
         editor(page).press("Control+Home")
         page.keyboard.insert_text(f"{NOTE}\n")

@@ -1,4 +1,4 @@
-"""API routes that say who uses the ACLs of a topology, and where a new rule belongs."""
+"""API routes that list the users of the ACLs of a topology, and say where a new rule belongs."""
 
 from __future__ import annotations
 

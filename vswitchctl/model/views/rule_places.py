@@ -1,4 +1,4 @@
-"""API views that say who uses the ACLs, and where a new rule belongs."""
+"""API views that list the users of the ACLs, and say where a new rule belongs."""
 
 from __future__ import annotations
 
