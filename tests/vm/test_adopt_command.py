@@ -531,7 +531,7 @@ def test_a_bridged_vm_keeps_its_rules_when_it_is_renamed_or_created_again(host, 
     boot(host, "web", "192.0.2.21/24", "bridge", "br0")
     adopt(host, "br0")
     stack.cli(*DENY_ECHO)
-    stack.cli("acl", "add", "vms", "--from", "br0/web", "--tcp", "9", "--action", "deny", "--yes")
+    stack.cli("acl", "add", "vms", "--from", "web", "--tcp", "9", "--action", "deny", "--yes")
 
     def assert_is_filtered():
         until(

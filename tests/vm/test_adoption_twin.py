@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import re
 import time
@@ -28,11 +29,14 @@ from tests.support.vms.libvirt_networks import start_network
 from tests.support.waiting import until
 from vswitchctl.runtime.time_scale import scaled
 
+pytestmark = pytest.mark.timeout(scaled(900))
+
 LEASE_SECONDS = 120
 """dnsmasq grants no shorter lease."""
 
 DEFAULT = f"""
 <network><name>default</name><forward mode='nat'/><domain name='lab.test' localOnly='yes'/>
+<dns forwardPlainNames='no'/>
 <ip address='{GATEWAY}' prefix='24'><dhcp><range start='192.168.122.100' end='192.168.122.254'>
 <lease expiry='{LEASE_SECONDS}' unit='seconds'/></range></dhcp></ip></network>
 """
@@ -300,7 +304,7 @@ def test_an_adoption_of_the_previous_release_behaves_like_its_twin_after_the_upg
     assert "The owner's comment" in exported and "8080" in exported and "deny" in exported
     assert not re.search("192.168.122|virbr0|mac:", exported), exported
     # The old file means the same as the converted topology, apart from the rule that it lacks.
-    changed = host.stack.json("plan", str(file))["declared"]["changes"]
+    changed = json.loads(host.stack.call("plan", str(file), "--json").stdout)["declared"]["changes"]
     assert {change["entity"].partition("/")[0] for change in changed} == {"acls"}, changed
     assert file.read_text() == written
     run_steps(sites, seed=2)

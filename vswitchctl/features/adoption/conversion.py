@@ -75,32 +75,42 @@ def needs_own_service(topology: Topology, name: str, definition: Definition) -> 
 
 def _convert(topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition) -> Topology:
     network = topology.networks[name]
-    if needs_own_service(topology, name, definition):
-        return _with_network(topology, name, network, adopted=Adopted(ip=network.host_ip))
+    kept = _with_network(topology, name, network, adopted=Adopted(ip=network.host_ip))
+    if not needs_own_service(topology, name, definition):
+        for converted in _list_conversions(kept, name, defined, definition):
+            if not any(issue.severity == "error" for issue in issues(converted)):
+                return converted
+    return kept
+
+
+def _list_conversions(
+    topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition
+) -> Iterator[Topology]:
+    """Yield topologies that keep more and more copies, because the user's additions may refer to those."""
+    network = topology.networks[name]
+    served = _with_network(topology, name, network, dhcp=None, external_dhcp=False)
     static = {host.ip for host in definition.hosts}
     addresses = {
         entry: texts
         for entry, texts in network.addresses.items()
         if not static.issuperset(map(strip_prefix_length, texts))
     }
-    served = _with_network(
-        topology, name, network, adopted=Adopted(), dhcp=None, external_dhcp=False, addresses=addresses
-    )
-    # The topology keeps the subnets, its router's address and its routes if anything else refers to them.
-    plain = _without_copies(served, name, defined)
-    has_errors = any(issue.severity == "error" for issue in issues(plain))
-    return _without_bridge(served, name) if has_errors else plain
+    without_static_hosts = _with_network(served, name, served.networks[name], addresses=addresses)
+    yield _without_copies(without_static_hosts, name, defined)
+    yield _without_bridge(without_static_hosts, name)
+    yield _without_bridge(served, name)
 
 
 def _without_copies(topology: Topology, name: str, defined: LibvirtNetwork) -> Topology:
     network = topology.networks[name]
-    changes: dict[str, object] = {"range": (), "reserved": ()}
+    changes: dict[str, object] = {"adopted": Adopted(), "range": (), "reserved": ()}
     if network.mtu == (defined.mtu or DEFAULT_MTU):
         changes["mtu"] = DEFAULT_MTU
     router_name = router_of(topology).get(name)
     if router_name is not None:
         router = topology.routers[router_name]
         if router.networks != (name,):  # The other networks reach the host by this router's address.
+            del changes["adopted"]
             return _without_bridge(_with_network(topology, name, network, **changes), name)
         host_ips = set(map(strip_prefix_length, defined.addresses))
         routes = tuple(

@@ -318,7 +318,7 @@ class JoinedNicRowBuilder:
 
     @cached_property
     def _fixed_in_file(self) -> set[tuple[str, str]]:
-        """Return the network and the address of each address that the file gives to anyone."""
+        """Return the network and the address of each address that the file assigns."""
         fixed = set(assignees(self._topology))
         for interface in self._topology.endpoints().values():
             fixed.update((interface.network, address) for address in interface.bare_ips)
