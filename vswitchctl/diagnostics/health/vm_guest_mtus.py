@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface
-from vswitchctl.diagnostics.health.vm_verdicts import WORKING, Verdict
+from vswitchctl.diagnostics.health.vm_verdicts import WORKING, NicVerdict
 from vswitchctl.drivers.vm_probe.oversized import Limit, Sampler
 from vswitchctl.model.state.domains import DEFAULT_MTU
 from vswitchctl.model.views.health import Health
@@ -55,13 +55,13 @@ class GuestMtus:
                 if error.errno != errno.ENODEV:  # The VM has just stopped.
                     raise
 
-    def judge(self, part: ExpectedInterface, device: str) -> Verdict:
+    def judge(self, part: ExpectedInterface, device: str) -> NicVerdict:
         limit = _limit_of(part, device) if self._sightings else None
         sighting = self._sightings.get(limit) if limit else None
         if sighting is None or time.monotonic() - sighting.time > 60 * REPORTED_MINUTES:
             return WORKING
         mtu = part.network_mtu
-        return Verdict(
+        return NicVerdict(
             Health.DEGRADED,
             f"$vm has sent packets of {sighting.size} bytes inside network {part.interface.network}, whose "
             f"MTU is {mtu}, so large transfers can hang",

@@ -25,7 +25,7 @@ from vswitchctl.diagnostics.health.vm_history import VmHistory, is_running
 from vswitchctl.diagnostics.health.vm_verdicts import (
     JUST_STARTED,
     WORKING,
-    Verdict,
+    NicVerdict,
     judge_absent_vm,
     judge_addresses,
     judge_lease,
@@ -189,7 +189,7 @@ class InterfaceObserver:
                     leases[Owner(name, Section.INTERFACES.id(end))] = ipv4
         return leases
 
-    def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> Verdict:
+    def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> NicVerdict:
         domain = domains.get(part.domain)
         if domain is None or domain.unread or not is_running(domain):
             return judge_absent_vm(domain, libvirt_replies=not domains.silent)
@@ -204,7 +204,7 @@ class InterfaceObserver:
             return verdict
         # A fault is expected while the topology is being applied or the VM is starting.
         if not is_applied(part.owner.topology, evidence.snapshot.intent, evidence.snapshot.last_pass):
-            return Verdict(Health.INACTIVE, "the topology of this VM has not been applied yet")
+            return NicVerdict(Health.INACTIVE, "the topology of this VM has not been applied yet")
         if nic is not None and nic.link_up and self._history.age(domain, nic) < START_TIMEOUT:
             return JUST_STARTED
         return verdict
@@ -216,13 +216,15 @@ class InterfaceObserver:
         nic: DomainInterface,
         domains: _DomainIndex,
         evidence: _Evidence,
-    ) -> Verdict:
+    ) -> NicVerdict:
         """Run all checks on an interface of a running VM, and return the worst result."""
         if nic.type not in TAP_INTERFACE_TYPES:
-            return Verdict(Health.UNCHECKED, f"$vm has a NIC of type '{nic.type}', which bypasses the switch")
+            return NicVerdict(
+                Health.UNCHECKED, f"$vm has a NIC of type '{nic.type}', which bypasses the switch"
+            )
         has_tap_device = nic.device in evidence.mtus  # Only a device that exists has an MTU.
         if domain.uri in domains.silent and not has_tap_device:
-            return Verdict(Health.UNCHECKED, "$vm has lost its TAP device, and libvirt does not say why")
+            return NicVerdict(Health.UNCHECKED, "$vm has lost its TAP device, and libvirt does not say why")
         verdicts = [
             judge_nic(part, domain.name, nic, domains.own_networks),
             _judge_port(part, evidence),
@@ -234,7 +236,9 @@ class InterfaceObserver:
             verdicts.append(judge_mtu(part, nic.device, evidence.mtus.get(nic.device)))
         return min(verdicts, key=lambda verdict: _WORST_FIRST.index(verdict.health))
 
-    def _judge_replies(self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence) -> Verdict:
+    def _judge_replies(
+        self, part: ExpectedInterface, nic: DomainInterface, evidence: _Evidence
+    ) -> NicVerdict:
         leases = evidence.leases.get(part.owner)
         if not part.interface.ip and not leases:
             return WORKING
@@ -246,7 +250,7 @@ class InterfaceObserver:
         else:
             verdict = judge_addresses(part, senders, self._history.former_addresses(part.mac))
         if verdict.health in FAULTS and not evidence.is_complete:
-            return Verdict(
+            return NicVerdict(
                 Health.UNCHECKED,
                 (
                     "the connectivity of $vm cannot be checked, because an ARP flood on the host may "
@@ -257,7 +261,7 @@ class InterfaceObserver:
 
 
 def _find_vms_to_reload(
-    parts: Sequence[_Expected], verdicts: Sequence[Verdict], domains: _DomainIndex
+    parts: Sequence[_Expected], verdicts: Sequence[NicVerdict], domains: _DomainIndex
 ) -> set[str]:
     """Return the UUIDs of the active VMs that seem faulty or cannot be probed.
 
@@ -295,7 +299,7 @@ def _find_nic(domain: Domain, mac: str) -> DomainInterface | None:
     return next((nic for nic in domain.interfaces if nic.mac == mac), None)
 
 
-def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
+def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> NicVerdict:
     """Return 'down' if the last reconcile pass could not connect the VM's NIC to its bridge."""
     snapshot = evidence.snapshot
     last_pass = snapshot.last_pass
@@ -308,12 +312,12 @@ def _judge_port(part: ExpectedInterface, evidence: _Evidence) -> Verdict:
     reason = outcome.failures.get(part.link) or outcome.pending.get(part.owner)
     remark = outcome.remarks.get(part.link)
     if remark is not None and remark.is_awaited:
-        return Verdict(Health.INACTIVE, remark.reason)
+        return NicVerdict(Health.INACTIVE, remark.reason)
     if not reason and remark is not None and remark.status == "pending":
         reason = remark.reason
     if not reason:
         return WORKING
-    return Verdict(
+    return NicVerdict(
         Health.DOWN,
         f"$vm is not connected to network {part.interface.network}: {reason}",
         f"Show the details: vswitchctl show topology {part.owner.topology}",
@@ -330,7 +334,7 @@ def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
 
 
 def _build_health_view(
-    part: _Expected, verdict: Verdict, domains: _DomainIndex, evidence: _Evidence
+    part: _Expected, verdict: NicVerdict, domains: _DomainIndex, evidence: _Evidence
 ) -> Fault:
     host = evidence.snapshot.host
     domain = domains.get(part.domain)
@@ -356,7 +360,7 @@ def _build_health_view(
     )
 
 
-def _list_blockages(verdict: Verdict, ports: Sequence[PortKey]) -> tuple[Blockage, ...]:
+def _list_blockages(verdict: NicVerdict, ports: Sequence[PortKey]) -> tuple[Blockage, ...]:
     """Describe which packets each port loses: all, the large ones, or those of one IP version."""
     loses_packets = verdict.health is Health.DOWN or verdict.max_packet != 0 or verdict.ip_version != 0
     if not loses_packets:

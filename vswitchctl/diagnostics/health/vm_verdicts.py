@@ -13,11 +13,11 @@ from vswitchctl.model.views.health import Health
 from vswitchctl.shell_words import shell_command
 
 _ALL_IP_VERSIONS = 0
-"""This value of `Verdict.ip_version` says that a fault is not limited to IPv4 or IPv6."""
+"""This value of `NicVerdict.ip_version` says that a fault is not limited to IPv4 or IPv6."""
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class NicVerdict:
     """The result of the health check of a VM interface.
 
     - `problem` describes the fault with the placeholder $vm for the VM, and `condition` is its code.
@@ -43,17 +43,17 @@ class Verdict:
         return self.problem.replace("$vm", f"VM {vm} on host {host}", 1)
 
 
-WORKING = Verdict(Health.OK)
-JUST_STARTED = Verdict(Health.INACTIVE, "$vm has just started", condition="just-started")
+WORKING = NicVerdict(Health.OK)
+JUST_STARTED = NicVerdict(Health.INACTIVE, "$vm has just started", condition="just-started")
 """A VM that has just arrived by a migration gets this verdict too."""
 
 
-def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
+def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> NicVerdict:
     """Return the health of an interface if its VM is not running or the VM's state is unknown."""
     if domain is None and libvirt_replies:
-        return Verdict(Health.INACTIVE, "$vm is not defined in libvirt")
+        return NicVerdict(Health.INACTIVE, "$vm is not defined in libvirt")
     if domain is None or domain.unread:
-        return Verdict(
+        return NicVerdict(
             Health.UNCHECKED, "$vm cannot be checked, because libvirt returns no details of the VM"
         )
     if domain.migration:
@@ -62,15 +62,15 @@ def judge_absent_vm(domain: Domain | None, *, libvirt_replies: bool) -> Verdict:
         state = "starting"
     else:
         state = domain.state
-    return Verdict(Health.INACTIVE, f"$vm is not running ({state})")
+    return NicVerdict(Health.INACTIVE, f"$vm is not running ({state})")
 
 
-def judge_refused_nic(nic: RefusedNic) -> Verdict:
+def judge_refused_nic(nic: RefusedNic) -> NicVerdict:
     """Return the health of a running VM's NIC that could not join its network."""
     advice = nic.refusal.remedy
     remedy = f"{advice[:1].upper()}{advice[1:]}." if advice else "Correct the NIC in the VM's XML."
     causes = (nic.cause,) if nic.cause else ()
-    return Verdict(
+    return NicVerdict(
         Health.DOWN,
         f"$vm has no network: {nic.refusal.reason}",
         remedy,
@@ -79,12 +79,12 @@ def judge_refused_nic(nic: RefusedNic) -> Verdict:
     )
 
 
-def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
+def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> NicVerdict:
     """Return the health of an interface that the topology lists but the running VM does not have."""
     if expected.has_joined:  # Users may unplug a NIC that is defined only in libvirt.
-        return Verdict(Health.INACTIVE, f"$vm no longer has the NIC {expected.mac}")
+        return NicVerdict(Health.INACTIVE, f"$vm no longer has the NIC {expected.mac}")
     macs = ", ".join(nic.mac for nic in domain.interfaces) or "none"
-    return Verdict(
+    return NicVerdict(
         Health.DOWN,
         f"$vm has no NIC with the MAC address {expected.mac} (its NICs: {macs})",
         "Correct the MAC address in the topology file, or attach the NIC: "
@@ -95,13 +95,13 @@ def judge_missing_nic(expected: ExpectedInterface, domain: Domain) -> Verdict:
 
 def judge_nic(
     expected: ExpectedInterface, vm: str, nic: DomainInterface, own_networks: Collection[str]
-) -> Verdict:
+) -> NicVerdict:
     """Check that libvirt reports the NIC's link as up, and the NIC as attached to the right network.
 
     `own_networks` names the libvirt networks that vswitchctl manages.
     """
     if not nic.link_up:
-        return Verdict(
+        return NicVerdict(
             Health.DOWN,
             f"$vm has a NIC ({nic.mac}) whose link is set to down",
             f"Set the link up: {shell_command('virsh domif-setlink', vm, nic.mac, 'up')}",
@@ -113,7 +113,7 @@ def judge_nic(
     xml_must_agree = (expected.has_joined and nic.type != "bridge") or names_our_network
     is_vlan_interface = bool(expected.tag)  # The XML names the network of the NIC, not those of its VLANs.
     if xml_must_agree and not is_vlan_interface and nic.source != expected.libvirt_network:
-        return Verdict(
+        return NicVerdict(
             Health.DEGRADED,
             (
                 f"$vm's NIC {nic.mac} should be in network {expected.interface.network}, but libvirt "
@@ -126,11 +126,11 @@ def judge_nic(
     return WORKING
 
 
-def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> Verdict:
+def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) -> NicVerdict:
     """Report a TAP device whose MTU is too small. The user must correct the MTU in the VM's XML."""
     if device_mtu is None or device_mtu >= expected.mtu:
         return WORKING
-    return Verdict(
+    return NicVerdict(
         Health.DEGRADED,
         (
             f"$vm loses packets that are larger than {device_mtu} bytes, which is the MTU of its TAP "
@@ -146,7 +146,7 @@ def judge_mtu(expected: ExpectedInterface, device: str, device_mtu: int | None) 
 
 def judge_addresses(
     expected: ExpectedInterface, senders: Mapping[str, str], former_addresses: Collection[str] = ()
-) -> Verdict:
+) -> NicVerdict:
     """Check that a VM replied to the probes from its expected IP and MAC addresses.
 
     `senders` holds {source IP: source MAC} for the replies. One reply per IP version is enough, because DHCP
@@ -168,11 +168,11 @@ def judge_addresses(
     return _missing_address_verdict(expected, missing, lost_version, senders, former_addresses)
 
 
-def judge_lease(address: str, senders: Collection[str]) -> Verdict:
+def judge_lease(address: str, senders: Collection[str]) -> NicVerdict:
     """Check a VM that has `address` from another DHCP server. That may change, so any reply is enough."""
     if any(sender.version == 4 and not sender.is_unspecified for sender in map(ip_address, senders)):
         return WORKING
-    return Verdict(
+    return NicVerdict(
         Health.DOWN,
         f"$vm does not reply at its last address {address}: the VM is still booting, or has lost its lease",
         "Wait until the VM has finished booting. Then check its DHCP client, and the network's DHCP server.",
@@ -187,7 +187,7 @@ def _missing_address_verdict(
     lost_version: int,
     senders: Collection[str],
     former_addresses: Collection[str],
-) -> Verdict:
+) -> NicVerdict:
     """Explain why the `missing` addresses did not reply: the VM uses a wrong address, or it is silent."""
     # If only IPv6 fails, report 'degraded' instead of 'down', because many VMs lack DHCPv6.
     health = Health.DEGRADED if lost_version == 6 else Health.DOWN
@@ -205,7 +205,7 @@ def _missing_address_verdict(
                 )
             if expected.topology is not None and wrong not in former_addresses:
                 remedy = f"{remedy} {describe_assignment(expected.topology, expected.name, wrong)}".rstrip()
-            return Verdict(
+            return NicVerdict(
                 health,
                 problem,
                 remedy,
@@ -216,8 +216,8 @@ def _missing_address_verdict(
     return _no_reply_verdict(expected, missing[0], health, lost_version)
 
 
-def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> Verdict:
-    return Verdict(
+def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> NicVerdict:
+    return NicVerdict(
         Health.DOWN,
         f"$vm uses the MAC address {used_mac} instead of {expected.mac}, so port security drops its frames",
         f"Set the MAC address in the VM to {expected.mac}, or add the MAC address {used_mac} to 'allowed'.",
@@ -226,7 +226,7 @@ def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> Verdict:
 
 def _no_reply_verdict(
     expected: ExpectedInterface, address: str, health: Health, lost_version: int
-) -> Verdict:
+) -> NicVerdict:
     if expected.has_dhcp:
         problem = (
             f"$vm does not reply at its address {address}: the VM is still booting, has not obtained "
@@ -237,7 +237,7 @@ def _no_reply_verdict(
             f"$vm does not reply at its address {address}: the VM is still booting, has not "
             "configured that address, or uses another address"
         )
-    return Verdict(
+    return NicVerdict(
         health,
         problem,
         (

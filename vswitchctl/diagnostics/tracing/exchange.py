@@ -1,4 +1,4 @@
-"""Turn a user's request for a trace into a conversation, and find out who replies to it."""
+"""Turn a user's request for a trace into a conversation, and find the end that replies to it."""
 
 from __future__ import annotations
 

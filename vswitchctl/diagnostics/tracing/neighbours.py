@@ -62,7 +62,7 @@ class Neighbours:
     def resolve(
         self, asker: Sender, own_address: str, destination: str, peer: Sender | None
     ) -> Generator[Command, str, Resolution | None]:
-        """Find the next hop of a packet for `peer`. Return None if the asker needs to ask nobody."""
+        """Find the next hop of a packet for `peer`. Return None if it needs no resolution."""
         destination = address_of(destination)
         address = _find_next_hop(asker, destination)
         key = asker.end, address
