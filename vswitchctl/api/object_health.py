@@ -37,10 +37,10 @@ def read_site_health(
         other_hosts = peers.registered().keys() - {host.name}
         intent = host.store.read()
         missing_hosts = {name for stored in intent.values() for name in stored.hosts} - other_hosts
-    query = (*(("kind", kind) for kind in kinds), *([("faults", "true")] if only_faults else []))
+    query = (*(("kind", kind) for kind in kinds), ("faults", str(only_faults).lower()), ("recent", "true"))
     replies = peers.ask_all(PeerRequest(f"{PREFIX}/health", query, seconds=HEALTH_TIMEOUT), other_hosts)
     reports = [
-        *host.health.views(kinds, only_faults=only_faults),
+        *host.health.views(kinds, only_faults=only_faults, recent=True),
         *health_of_others(replies),
         *map(missing_host, sorted(missing_hosts - {host.name})),
     ]

@@ -59,9 +59,12 @@ def health(
             )
         ),
     ] = False,
+    recent: Annotated[
+        bool, Query(description="Do not wait again for a part that was silent in the last 30 seconds.")
+    ] = False,
 ) -> tuple[HealthView, ...]:
     """List the health of each part of the network, as the hosts observe it now."""
-    return host.health.views(kinds, after_change=after_change, only_faults=faults)
+    return host.health.views(kinds, after_change=after_change, only_faults=faults, recent=recent)
 
 
 @router.get("/health:objects")
