@@ -5,6 +5,7 @@ Import this module only when sending packets, because os-ken is slow to import.
 
 from __future__ import annotations
 
+from ipaddress import IPv4Address
 from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple
 
@@ -160,11 +161,13 @@ def _serialize(*protocols: Any) -> bytes:
     return bytes(layers.data)
 
 
-def dhcp_renewal(mac: str, address: str, name: str) -> bytes:
-    """Return the UDP payload with which a DHCP client renews its lease (RFC 2131 section 4.3.2)."""
+def dhcp_request(mac: str, address: str, name: str, server: str) -> bytes:
+    """Return the UDP payload with which a DHCP client selects a server's offer (RFC 2131 section 4.3.2)."""
     options = [
         dhcp.option(dhcp.DHCP_MESSAGE_TYPE_OPT, bytes([dhcp.DHCP_REQUEST])),
+        dhcp.option(dhcp.DHCP_REQUESTED_IP_ADDR_OPT, IPv4Address(address).packed),
+        dhcp.option(dhcp.DHCP_SERVER_IDENTIFIER_OPT, IPv4Address(server).packed),
         dhcp.option(dhcp.DHCP_HOST_NAME_OPT, name.encode()),
     ]
-    message = dhcp.dhcp(dhcp.DHCP_BOOT_REQUEST, mac, dhcp.options(option_list=options), ciaddr=address)
+    message = dhcp.dhcp(dhcp.DHCP_BOOT_REQUEST, mac, dhcp.options(option_list=options))
     return bytes(message.serialize())

@@ -107,7 +107,7 @@ class _Draft:
                 }
                 self._nodes[_unused_name(node_name(domain.name), self._nodes)] = vms[domain.uuid]
             vms[domain.uuid]["interfaces"][nic.mac] = {"network": self._name, **_OPEN_NIC}
-        # A bridge borrows the lowest address of its ports, and libvirt begins that of a TAP device with fe.
+        # A bridge borrows the lowest address of its ports, and libvirt begins a TAP device's with fe.
         if "subnets" in self._network and any(device.mac == f"fe{nic.mac[2:]}" for _, nic in guests):
             command = shell_command("ip link set", bridge, "address", device.mac)
             self._notes.append(

@@ -79,7 +79,10 @@ def _hand_over_addresses(
 ) -> None:
     """Teach libvirt the addresses and names of the VMs, because its DHCP server has forgotten them."""
     network = stored.declared.networks[name]
-    if network.dhcp is None or needs_own_service(stored.declared, name, read_definition(defined)):
+    server = network.host_ip
+    if server is None or network.dhcp is None:
+        return
+    if needs_own_service(stored.declared, name, read_definition(defined)):
         return
     hosts = []
     for end, nic in stored.topology.endpoints().items():
@@ -89,11 +92,12 @@ def _hand_over_addresses(
             hosts.append(KnownHost(mac, host_name(node), ipv4[0]))
     add_static_hosts(defined, hosts)
     running = {nic.mac for domain in domains.domains if domain.active for nic in domain.interfaces}
-    # dnsmasq resolves a name only during a lease, so renew each one in place of its VM. The server takes
-    # such a message from the host itself, as it does from dhcp_release(1).
+    # dnsmasq resolves a name only during a lease, so request each one in place of its VM. The server takes
+    # such a message from the host itself, as it does from dhcp_release(1). Unlike a renewal, it also replaces
+    # a lease of another address (the case SELECTING in dnsmasq's src/rfc2131.c).
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, defined.bridge.encode())
         for host in hosts:
             if host.mac in running:
-                renewal = frames.dhcp_renewal(host.mac, host.ip, host.name)
-                sender.sendto(renewal, (network.host_ip, _DHCP_SERVER_PORT))
+                request = frames.dhcp_request(host.mac, host.ip, host.name, server)
+                sender.sendto(request, (server, _DHCP_SERVER_PORT))

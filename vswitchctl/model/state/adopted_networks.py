@@ -13,7 +13,7 @@ FEATURE: Final = "adopted_networks"
 
 
 class AdoptedFacts(BaseModel):
-    """What the host of an adopted network has last heard from libvirt.
+    """The facts of an adopted network, as its host has last read them from libvirt.
 
     - `libvirt` is the name of the network in libvirt, or '' for a plain Linux bridge.
     - `bridge` is the network's Linux bridge while the network runs, and `mac` is that bridge's address.
@@ -44,7 +44,7 @@ class AdoptedLease(NamedTuple):
 
 
 class Adoptions(NamedTuple):
-    """What libvirt says about the adopted networks of a host. Each of the `facts` follows its topology."""
+    """The facts and leases of a host's adopted networks. Each of the `facts` follows its topology's name."""
 
     facts: frozenset[tuple[str, AdoptedFacts]] = frozenset()
     leases: frozenset[AdoptedLease] = frozenset()
