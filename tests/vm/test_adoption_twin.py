@@ -261,7 +261,7 @@ def run_steps(sites, seed):
             stack.cli("up")
         on_both(sites, Site.assert_our_settings_hold)
     if not sites[0].has_firewall:
-        until(lambda: not stack.get("/status")["problems"], "status finds no problem")
+        until(lambda: "All is well" in stack.call("status").stdout, "status finds no problem")
     stack.cli("destroy", "default", "--yes")
     compare(sites)
 
