@@ -3,11 +3,14 @@
 A client sends the line 'UP DOWN RATE' and UP bytes. It then gets DOWN bytes, at RATE bytes per second.
 """
 
+import socket
 import socketserver
 import time
 
 PORT = 5000
 PIECE = 10_000
+WINDOW = 16_384
+"""A larger burst overflows the socket of a busy userspace switch, whose flows then never see those frames."""
 
 
 class Handler(socketserver.StreamRequestHandler):
@@ -27,5 +30,6 @@ def client(address, up, down, rate=10**8):
 
 if __name__ == "__main__":
     with socketserver.ThreadingTCPServer(("", PORT), Handler) as server:
+        server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WINDOW)
         print("ready", flush=True)
         server.serve_forever()

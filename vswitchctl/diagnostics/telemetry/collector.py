@@ -137,7 +137,7 @@ class Collector:
         values = {
             families.STATUS_CHECKS: self._problems.checks,
             families.HANGING: bool(self._loop.hangs()),
-            families.SWITCH_READS: self._counters.reads,
+            families.SWITCH_READS: self._counters.cache.reads,
             families.DIRTY_BRIDGES: self._loop.snapshot().dirty_bridges,
             families.OPERATIONS: self._operations(),
             families.PACKET_QUEUE: queue_length,

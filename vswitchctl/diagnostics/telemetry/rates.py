@@ -85,12 +85,7 @@ class CounterService:
         self._tables = OUTSIDE_TABLES.union(
             table for hooks in load_hooks(MetricsHooks).values() for table in hooks.counted_tables
         )
-        self._reads = CounterCache(self._read)
-
-    @property
-    def reads(self) -> int:
-        """Return how many times the daemon has read the counters of a bridge since it started."""
-        return self._reads.reads
+        self.cache = CounterCache(self._read)
 
     def counts(self, not_before: float = 0.0) -> Counts:
         """Return the counters of every bridge that replies.
@@ -100,7 +95,7 @@ class CounterService:
         last_pass = self._loop.snapshot().last_pass
         if not self._loop.ovs.connected:
             return {}
-        return self._reads(sorted(last_pass.desired.ovs.bridges), not_before)
+        return self.cache(sorted(last_pass.desired.ovs.bridges), not_before)
 
     def _read(self, bridge: str) -> BridgeCounts:
         openflow = self._loop.at(bridge).openflow

@@ -212,14 +212,15 @@ class Sums(Watcher):
             self._grow(done.intent[labels[0]].tenant_ids.get(labels[1], ""), family, labels, value)
 
     def _grow(self, tenant_id: str, family: Family, labels: _Labels, value: float) -> None:
-        identity = labels[:-1] if family.labels[-1] == "rule" else labels  # A rule's position can change.
-        key = " ".join((tenant_id, *identity))
+        # A rule's position can change, and it loses its tenant while its ACL is unused or shared.
+        key = " ".join((labels[0], *labels[2:-1]) if family in families.RULES else (tenant_id, *labels))
         totals = self._ledger.totals.setdefault(family.name, {})
         now = time.time()
-        if key not in totals:
+        if key not in totals or tenant_id not in ("", totals[key].tenant_id):
             totals[key] = Total(labels, tenant_id, f"{now:.0f}")
         total = totals[key]
         total.labels = labels
+        total.tenant_id = tenant_id
         total.value += value
         total.expires = now + RETENTION
 

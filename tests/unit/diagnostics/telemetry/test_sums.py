@@ -163,6 +163,18 @@ def test_a_rule_keeps_its_total_and_its_id_in_another_position(host):
     assert host.values(families.RULE_PACKETS) == [500]
 
 
+def test_a_rule_keeps_its_total_while_unused_but_gives_it_to_no_tenant(host):
+    hits = {rule_cookies(FIRST)[0]: (500, 0)}
+    host.scrape(hits)
+    host.done = make_pass(TEXT.replace(" acls: a,", ""))
+    host.scrape(hits)
+    assert host.values(families.RULE_PACKETS, tenant="") == [500]
+    assert host.values(families.RULE_PACKETS, TenantName("red")) == []
+    host.done = make_pass(tenant_id="second")
+    host.scrape(hits)
+    assert host.values(families.RULE_PACKETS, TenantName("red")) == [0]
+
+
 def test_a_rule_that_loses_some_of_its_flows_counts_nothing_again(host):
     for packets in (500, 300, 310):
         host.scrape({rule_cookies(FIRST)[0]: (packets, 0)})
