@@ -78,16 +78,19 @@ def reference_issues(subject: Subject, name: VmName, path: Path) -> Iterator[Iss
             )
 
 
-def check_no_suffix(name: VmName, path: Path) -> Iterator[Issue]:
-    """Refuse a forward's target in which the text after a colon is neither a port nor a MAC address."""
+def check_no_suffix(name: VmName, path: Path, *, has_port: bool) -> Iterator[Issue]:
+    """Refuse a forward's target in which the text after a colon is neither a port nor a MAC address.
+
+    If the target `has_port` after the name, the colon may be a part of the name, as in 'web/a:b:80'.
+    """
     domain, colon, suffix = name.domain_name.partition(":")
-    if colon:
+    if colon and (suffix.isdecimal() or not has_port):
         yield Issue(
             path,
             f"the target port {shown(suffix)} is not a port number",
             f"write one number, as in {shown(f'{name.network}/{domain}:80')}. To forward a range of ports, "
             "omit the target port",
-            concern=concerning("port-in-name", name.domain_name),
+            concern=concerning("invalid-target-port", name.domain_name),
             is_tightened=True,
         )
 
@@ -103,7 +106,7 @@ def check_no_port_number(name: VmName, path: Path) -> Iterator[Issue]:
             path,
             f"{shown(name.domain_name)} ends in a text that is not a MAC address",
             "write the NIC as NETWORK/DOMAIN:MAC, with six pairs of hexadecimal digits",
-            concern=concerning("port-in-name", name.domain_name),
+            concern=concerning("invalid-mac-in-name", name.domain_name),
             is_tightened=True,
         )
     elif colon and _PORTS.fullmatch(port):
