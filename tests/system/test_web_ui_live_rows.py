@@ -55,6 +55,7 @@ def test_the_rows_of_a_forward_lead_to_their_paths_and_outlive_the_visit(
             verdict: rows(page, "Traffic").filter(has=page.get_by_text(verdict, exact=True))
             for verdict in verdicts
         }
+        listed["translated"] = listed["translated"].filter(has_text="tcp 8080")
 
         def are_listed() -> bool:
             assert ask(PROVIDER, HOST4, 8080, source=FAR4) == f"web1 saw {FAR4}"

@@ -219,7 +219,9 @@ def test_the_review_lists_the_effects_of_an_edit(page: Page) -> None:
         )
 
     text = SITE.replace("{hv1: {}, hv2: {}, hv3: {}}", "[hv1, hv2, hv3]")
-    text = text.replace("gateway: 10.1.0.1}", "gateway: 10.1.0.1, libvirt: true}")
+    text = text.replace(
+        "gateway: 10.1.0.1}", "gateway: 10.1.0.1, libvirt: true, range: 10.1.0.128-10.1.0.192}"
+    )
     text += "groups: {front: {members: [web/web9]}}\n"
     expect_plan(text, unmatched=[rf"^web/web9 \(.*:{len(text.splitlines())}\)$"])
 

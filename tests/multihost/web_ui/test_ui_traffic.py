@@ -126,7 +126,7 @@ def test_a_path_starts_and_ends_at_ip_addresses(page: Page) -> None:
     expect(page.locator(".stage").first).to_contain_text(re.compile("uplink rack-br-hv3.*from 10.2.0.200"))
     expect(page.locator(".stage.stops")).to_contain_text("no inbound rule of ACL postgres")
     show_path(page, "web-1", "10.1.0.200")
-    expect(page.locator(".verdict")).to_contain_text("leaves the topology")
+    expect(page.locator(".verdict")).to_contain_text("from web-1:eth0 to uplink rack-br-hv1")
 
 
 def test_a_cell_of_the_matrix_leads_to_its_path(page: Page) -> None:

@@ -99,6 +99,8 @@ def test_many_flows_come_in_pages_with_live_counters(api: ServedTls, open_ui: Op
     flows = [flow(number, age=10.0) for number in range(450)]
     api.service.flow_views = {"br-1": tuple(flows)}
     page = open_ui("flows")
+    urls: list[str] = []
+    page.on("request", lambda request: urls.append(request.url))
     first_row = rows(page, "Flows").first
     expect(first_row).to_contain_text("flow 0.")
     page.get_by_role("link", name="Next page").click()
@@ -113,7 +115,8 @@ def test_many_flows_come_in_pages_with_live_counters(api: ServedTls, open_ui: Op
     expect(page.get_by_role("link", name="Next page")).to_have_count(0)
     page.get_by_role("link", name="First page").click()
     expect(first_row).to_contain_text("flow 0.")
-    assert {query.limit for query in api.service.queries} == {201}
+    assert api.service.queries[0].limit == 201
+    assert {"limit=200" in url for url in urls if "/api/v1/flows" in url} == {True}
 
 
 def test_a_tenant_sees_only_its_own_flows(api: ServedTls, open_ui: OpenUi) -> None:

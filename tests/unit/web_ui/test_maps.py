@@ -209,8 +209,9 @@ def test_links_show_their_values_and_their_load(api: ServedTls, open_ui: OpenUi)
 
 def test_1000_vms_fill_the_window_and_only_a_fault_is_red(api: ServedTls, open_ui: OpenUi) -> None:
     serve(api, yaml.safe_load(file_text(50, 1000, (), WEB_PORTS)))
-    api.service.health_views = (fault("vm-interface", "nodes/vm7", "vm7 has no address"),)
     page = open_ui("map")
+    report_from_other_hosts(page, api, [fault("vm-interface", "nodes/vm7", "vm7 has no address")])
+    refresh(page)
     for kind, theme in (("logical", "light"), ("physical", "dark")):
         page.emulate_media(color_scheme=theme)
         show_map(page, kind)

@@ -62,9 +62,9 @@ export function Inspector({
           <X size={14} />
         </button>
       </div>
-      {faults.slice(0, MAX_LISTED_FAULTS).map((fault) => (
+      {faults.slice(0, MAX_LISTED_FAULTS).map((fault, index) => (
         <p key={fault.reason}>
-          <StateBadge state={fault.health} /> {fault.reason}{" "}
+          {index === 0 && <StateBadge state={item.health} />} {fault.reason}{" "}
           <span class="soft map-remedy">
             {fault.remedy && <Remedy kind={fault.kind}>{fault.remedy}</Remedy>}
           </span>
