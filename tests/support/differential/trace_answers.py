@@ -9,7 +9,7 @@ from random import Random
 
 import httpx
 
-from tests.support.differential.addresses import ROUTED_BY_INTERNET, THROUGH_HOST, WANS
+from tests.support.differential.addresses import HOST_ADDRESSES, ROUTED_BY_INTERNET, THROUGH_HOST, WANS
 from tests.support.differential.disturbances import without_stopped_endpoint
 from tests.support.differential.draft import Document, list_interfaces
 from tests.support.differential.layout import (
@@ -157,7 +157,9 @@ def _judge_trace(
         is_right = receivers == [server]
         tally.counts["traces to an outside server"] += 1
     else:  # The verdict holds only if something answers, which no endpoint behind the exit may be.
-        is_right = all(_is_behind(document, receiver, view) for receiver in receivers)
+        # The file lacks the host's addresses, at which any endpoint may answer through a port forward.
+        is_to_host = packet.destination in HOST_ADDRESSES
+        is_right = is_to_host or all(_is_behind(document, receiver, view) for receiver in receivers)
         is_right &= bool(receivers) or not _is_declared_behind(document, packet, view)
         tally.counts["traces to nobody"] += not receivers
     said = view.get("sentence") or view["detail"]
