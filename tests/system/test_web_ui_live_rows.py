@@ -77,7 +77,9 @@ def test_each_row_names_a_trace_that_has_its_verdict(shop: Stack) -> None:
         assert ask(PROVIDER, HOST4, 8080, source=FAR4) == f"web1 saw {FAR4}"
         assert not ask(PROVIDER, HOST4, 2222, source=FAR4, seconds=1)
         for row in shop.get("/traffic")[0]["traffic"]:
-            if row["source_address"] == FAR4 and row["protocol"] == "tcp":
+            # The router also translates the connection that the ACL then blocks.
+            is_halfway = not row["interface"] and row["port"] == 2222
+            if row["source_address"] == FAR4 and row["protocol"] == "tcp" and not is_halfway:
                 found[row["verdict"], bool(row["interface"])] = row
         return len(found) == 3
 

@@ -73,6 +73,9 @@ _FLOOD_PORT = re.compile(rf"load:(0x[0-9a-f]+|\d+)->{OUT_PORT.field.name}\[\]")
 _IPV6_TUPLE_PORTS = re.compile(r"(ct_tuple6\([^)]*)src_port=([^,]*),dst_port=")
 """Open vSwitch 3.1 dumps these two fields with names that its own `ofproto/trace` refuses."""
 
+_CONNECTION_PORT = re.compile(r"ct_tuple[46]\([^)]*(?:tp_dst|dst_port)=(\d+)\)")
+"""The destination port of a megaflow's connection, if it has no mask."""
+
 _ARP_REPLY = "2"
 _NEIGHBOUR_ADVERTISEMENT = "136"
 """The opcode of RFC 826 and the ICMPv6 type of RFC 4861, as a trace prints them."""
@@ -320,11 +323,16 @@ def headers_of_drop(dropping: DroppingFlow, traced: Traced) -> Headers:
     skipped = wildcarded(dropping.flow.key)
     masks = partly_masked(dropping.flow.key)
     non_contiguous = {name for name, mask in masks.items() if mask == ""}
-    return {
+    known = {
         name: f"{text}/{masks[name]}" if name in masks else text
         for name, text in fields.items()
         if name not in skipped and name not in non_contiguous
     }
+    # The ACLs match the port of the connection, which is that of its first packet unless NAT has changed it.
+    port = _CONNECTION_PORT.search(dropping.flow.key)
+    if port and "ct_state=new|trk," in traced.flow:
+        known |= {name: port[1] for name in ("tcp_dst", "udp_dst", "sctp_dst") if name in fields}
+    return known
 
 
 def _build_walk(names: HostNames, traced: Traced, dropping: DroppingFlow, sender: Sender) -> Walk:

@@ -114,6 +114,19 @@ def test_the_kernels_datapath_tells_a_subnet_and_not_an_address_that_nothing_use
     assert own["nw_src"] == "10.1.0.64" and "nw_dst" in own, "the userspace one has the first packet's"
 
 
+@pytest.mark.parametrize(
+    ("state", "connection_port", "port"),
+    [("new|trk", "22", "22"), ("new|trk", "0/0x8000", "0/0x8000"), ("est|rpl|trk", "22", "0/0x8000")],
+)
+def test_the_kernel_records_a_blocked_port_in_the_connection(
+    state: str, connection_port: str, port: str
+) -> None:
+    key = f"ct_tuple4(proto=6,tp_src=0/0,tp_dst={connection_port}),tcp(src=0/0,dst=0/0x8000)"
+    traced = Traced(f"ct_state={state},tcp,tp_src=0,tp_dst=0", "", (), (), (), frozenset())
+    dropping = DroppingFlow("system", Megaflow("u", key, 11, 0, 1, "drop"), 1, 1, 1)
+    assert headers_of_drop(dropping, traced) == {"tcp": "", "tcp_dst": port}
+
+
 def flooded(*ports: int, to: str = "33:33:00:00:00:02", priority: int = 90) -> Traced:
     """A router solicitation that table flood copies to these ports."""
     actions = tuple(part for port in ports for part in (f"load:{port:#x}->reg1[]", "resubmit(,120)"))
