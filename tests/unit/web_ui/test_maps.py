@@ -360,13 +360,20 @@ def test_a_missing_vlan_marks_the_cable_of_the_host_that_lacks_it(api: ServedTls
         page,
         api,
         [
-            fault("vlan", f"nodes/rack-br-{a}", "VLAN 102 is missing", host=a, name=f"102 to {b}")
+            fault(
+                "vlan",
+                f"nodes/rack-br-{a}",
+                "VLAN 102 is missing",
+                host=a,
+                name=f"102 to {b}",
+                networks=("db",),
+            )
             for a, b in pairs
         ],
     )
     expect(page.locator(".map-inspector")).to_contain_text("degraded VLAN 102 is missing")
     wait_until_drawn(page, ".down", set(), {"rack--rack-br-hv2"})
-    assert drawn(page, ".degraded") == {"rack", "rack-br-hv2", "hv2"}
+    assert drawn(page, ".degraded") == {"rack", "rack-br-hv2", "hv2", "db-2"}
 
 
 def test_a_stopped_dhcp_server_marks_its_network_and_its_host(api: ServedTls, open_ui: OpenUi) -> None:
