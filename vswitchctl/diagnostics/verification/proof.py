@@ -73,6 +73,7 @@ from vswitchctl.diagnostics.verification.view import expectation_views, line_of,
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.state.host_guard import GuardRule
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.health import HealthView, ReadHealth
 from vswitchctl.model.views.inventory import BridgeView
@@ -86,6 +87,7 @@ from vswitchctl.model.views.verify import (
     VerifyRequest,
     VerifyView,
 )
+from vswitchctl.pipeline.tables import EXIT_GUARD
 from vswitchctl.reachability.check import stored_assertion_views
 from vswitchctl.reachability.routers import router_models
 from vswitchctl.reachability.ways import Way
@@ -448,6 +450,7 @@ class _Proof:
         to = endpoint if path.incoming else None
         goal = Destination(frozenset(receivers), end=True)
         request = yield from conversation.send(Sending(ingress, packet, _pair_of(path)[1], goal, endpoint=to))
+        _reject_guarded_peer(path, request)
         if path.incoming and not request.arrives:
             _reject_moved_virtual_ip(endpoint, path.endpoint_address, request.walk)
         if request.arrives and not _is_translated_correctly(
@@ -850,6 +853,16 @@ def _is_translated_correctly(walk: Walk, path: NatPath, *, is_shared_lan: bool) 
     translated = (translation.after for translation in walk.translations)
     addresses = [int(IPv4Address(address)) for address, _port in translated]
     return any(address in path.addresses for address in addresses)
+
+
+def _reject_guarded_peer(path: NatPath, request: Leg) -> None:
+    """Raise UserError if a packet is for an address that only the exit host knows to be its own."""
+    decided = request.switching.decided
+    step = None if request.arrives or decided is None else request.walk.steps[decided]
+    if step and step.table == EXIT_GUARD.id and step.priority in (GuardRule.OWN, GuardRule.PEER):
+        raise UserError(
+            f"the tested address {path.peer} belongs to a host, so the exit host does not forward it"
+        )
 
 
 def _pair_of(path: NatPath) -> tuple[str, str]:
