@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import closing
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from ovsdbapp.backend.ovs_idl.idlutils import RowNotFound
@@ -53,6 +53,29 @@ _TIMEOUTS: Final = {
 }
 
 
+class _ZoneRow(NamedTuple):
+    marks: Mapping[str, str]
+    policy: UUID | None
+
+
+class _ZoneRows:
+    """Remembers the rows of CT_Zone until they change. The caller must hold the database's lock."""
+
+    def __init__(self) -> None:
+        self._rows: dict[int, _ZoneRow] = {}  # An integer is a ten times faster key than its UUID.
+
+    def read(self, api: DatabaseApi, uuid: UUID) -> _ZoneRow:
+        if uuid.int not in self._rows:
+            columns = read_columns(api.tables["CT_Zone"].rows[uuid], ("external_ids", "timeout_policy"))
+            self._rows[uuid.int] = _ZoneRow(
+                columns["external_ids"], optional_value(columns["timeout_policy"])
+            )
+        return self._rows[uuid.int]
+
+    def forget(self, uuid: UUID) -> None:
+        self._rows.pop(uuid.int, None)
+
+
 class ZoneTimeouts:
     """Sets the timeouts of the conntrack zones that NAT uses. The class is thread-safe.
 
@@ -64,6 +87,7 @@ class ZoneTimeouts:
         self._remote = remote
         self._pki_dir = pki_dir
         self._database: SwitchDatabase | None = None
+        self._known = _ZoneRows()
         self._lock = threading.RLock()
         self._inputs: tuple[object, ...] = ()
         self._result = TimeoutResult(complete=False)
@@ -78,10 +102,11 @@ class ZoneTimeouts:
         with self._lock:
             if self._database is None:
                 identity = Identity(self._pki_dir)
+                self._known = _ZoneRows()
                 self._database = SwitchDatabase(
                     self._remote,
                     on_change=None,
-                    on_row=lambda _: None,
+                    on_row=self._known.forget,
                     timeout=WRITE_TIMEOUT,
                     identity=identity,
                     schema=TIMEOUTS_SCHEMA,
@@ -91,7 +116,7 @@ class ZoneTimeouts:
                 # The rows need no second look while the database has not changed.
                 inputs = (zones, next_cfg, instance, self._database, self._database.seqno)
                 if inputs != self._inputs or not self._result.complete:
-                    self._result = _assign(self._database, zones, next_cfg, instance)
+                    self._result = _assign(self._database, self._known, zones, next_cfg, instance)
                     self._inputs = inputs
                 return self._result
             finally:
@@ -115,7 +140,7 @@ def set_zone_timeouts(
 
 
 def _assign(
-    database: SwitchDatabase, zones: Mapping[str, Set[int]], next_cfg: int, instance: str
+    database: SwitchDatabase, known: _ZoneRows, zones: Mapping[str, Set[int]], next_cfg: int, instance: str
 ) -> TimeoutResult:
     api = DatabaseApi(database)
 
@@ -130,12 +155,12 @@ def _assign(
     with database.updated:
         if not database.updated.wait_for(is_current, WRITE_TIMEOUT):
             raise database.unreachable()
-    result = _write(database, api, zones, instance)
+    result = _write(database, api, known, zones, instance)
     with database.updated:
         if result.complete or not _ignores_new_rows(root_row(api.tables)):
             return result
         database.updated.wait_for(is_applied, WRITE_TIMEOUT)
-    return _write(database, api, zones, instance)
+    return _write(database, api, known, zones, instance)
 
 
 def _ignores_new_rows(root: Any) -> bool:
@@ -145,10 +170,10 @@ def _ignores_new_rows(root: Any) -> bool:
 
 
 def _write(
-    database: SwitchDatabase, api: DatabaseApi, zones: Mapping[str, Set[int]], instance: str
+    database: SwitchDatabase, api: DatabaseApi, known: _ZoneRows, zones: Mapping[str, Set[int]], instance: str
 ) -> TimeoutResult:
     with database.lock:
-        transactions, result = _plan_transactions(api, zones, instance)
+        transactions, result = _plan_transactions(api, known, zones, instance)
     try:
         for commands in filter(None, transactions):
             database.commit(commands)
@@ -161,7 +186,7 @@ def _write(
 
 
 def _plan_transactions(
-    api: DatabaseApi, zones: Mapping[str, Set[int]], instance: str
+    api: DatabaseApi, known: _ZoneRows, zones: Mapping[str, Set[int]], instance: str
 ) -> tuple[list[list[Command]], TimeoutResult]:
     """Build one OVSDB transaction per datapath to set the timeouts of its conntrack zones.
 
@@ -174,7 +199,7 @@ def _plan_transactions(
     root = root_row(api.tables)
     datapath_types = (zones.keys() | root.datapaths.keys()) if root else ()
     for datapath_type in datapath_types:
-        datapath = _Datapath(api, datapath_type, instance)
+        datapath = _Datapath(api, known, datapath_type, instance)
         requested = frozenset(zones.get(datapath_type, ()) if datapath.bridges else ())
         foreign_zones |= requested & datapath.foreign_zones
         wanted = requested - datapath.foreign_zones
@@ -224,7 +249,7 @@ class _AddZonesCommand(Command):
 class _Datapath:
     """Builds the ovsdbapp commands that change the conntrack zones of one datapath type."""
 
-    def __init__(self, api: DatabaseApi, datapath_type: str, instance: str) -> None:
+    def __init__(self, api: DatabaseApi, known: _ZoneRows, datapath_type: str, instance: str) -> None:
         self._api = api
         self._instance = instance
         self._datapath_type = datapath_type
@@ -236,16 +261,14 @@ class _Datapath:
         }
         # Read the references as UUIDs, because looking up the policy's row for each zone would be slow.
         references = read_columns(self._row, ["ct_zones"])["ct_zones"] if self._row else {}
-        rows = api.tables["CT_Zone"].rows
-        columns = ("external_ids", "timeout_policy")
-        zones = {zone: read_columns(rows[uuid], columns) for zone, uuid in references.items()}
-        self.own_zones = {zone for zone in zones if MARK in zones[zone]["external_ids"]}
-        self._limited = {zone for zone in zones if LIMIT_MARK in zones[zone]["external_ids"]}
+        zones = {zone: known.read(api, uuid) for zone, uuid in references.items()}
+        self.own_zones = {zone for zone, row in zones.items() if MARK in row.marks}
+        self._limited = {zone for zone, row in zones.items() if LIMIT_MARK in row.marks}
         self.foreign_zones = zones.keys() - self.own_zones - self._limited
         self._zone_rows = {zone: references[zone] for zone in zones.keys() - self.foreign_zones}
-        self._with_policy = {zone for zone in self.own_zones if optional_value(zones[zone]["timeout_policy"])}
+        self._with_policy = {zone for zone in self.own_zones if zones[zone].policy}
         # The own zones share one policy. If they disagree, the policy counts as missing.
-        policies = {optional_value(zones[zone]["timeout_policy"]) for zone in self._with_policy}
+        policies = {zones[zone].policy for zone in self._with_policy}
         self._stored_policy = (
             api.tables["CT_Timeout_Policy"].rows.get(policies.pop()) if len(policies) == 1 else None
         )
