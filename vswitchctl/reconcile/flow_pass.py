@@ -10,7 +10,6 @@ and "held" while its topology fails to compile.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -36,6 +35,7 @@ from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.released_state import ReleasedState
 from vswitchctl.reconcile.reused_zones import Handover, Zones, pick_bridge_per_datapath
+from vswitchctl.runtime.bridge_requests import ask_bridges
 from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.similar_names import list_some
@@ -47,8 +47,6 @@ Creating a bridge normally takes milliseconds. After a timeout, a later step of 
 and waits longer.
 """
 
-MAX_PARALLEL_BRIDGES = 8
-"""A reconcile pass updates the flows of at most this many bridges in parallel."""
 
 _COUNTED_TABLES = RULE_TABLES | OUTSIDE_TABLES
 
@@ -230,24 +228,20 @@ class FlowPass:
         self._bridges = sorted(name for name in desired.flows if name in self._existing)
 
     def _update_bridges(self, bridges: Collection[str]) -> None:
-        """Update the meters and groups of the bridges, and then update their flows in parallel.
-
-        Parallel updates overlap the time that each bridge spends waiting for the same ovs-vswitchd.
-        """
+        """Update the bridges. Those with new flows wait for ovs-vswitchd at the same time."""
         self._recheck_lost_zones()
+        changed = []
         for bridge in bridges:
-            self._run_step(bridge, self._update_meters)
+            if self.replica.settled(bridge) is self._desired.flows[bridge]:
+                self._update_bridge(bridge)
+            else:
+                changed.append(bridge)
+        ask_bridges(self._update_bridge, changed, few=1)
+
+    def _update_bridge(self, bridge: str) -> None:
+        for step in (self._update_meters, self._update_groups, self._update_flows):
             if bridge not in self._unreachable_bridges:
-                self._run_step(bridge, self._update_groups)
-        bridges = [name for name in bridges if name not in self._unreachable_bridges]
-        changed = [name for name in bridges if self.replica.settled(name) is not self._desired.flows[name]]
-        if len(changed) < 2:
-            for bridge in changed:
-                self._run_step(bridge, self._update_flows)
-            return
-        with ThreadPoolExecutor(min(len(changed), MAX_PARALLEL_BRIDGES), "flows") as threads:
-            for _ in threads.map(lambda bridge: self._run_step(bridge, self._update_flows), changed):
-                continue  # Iterating over the results re-raises any exception from the worker threads.
+                self._run_step(bridge, step)
 
     def _run_step(self, bridge: str, step: Callable[[str], None]) -> None:
         self._on_step(f"waiting for bridge '{bridge}'")
