@@ -7,6 +7,7 @@ therefore renewed whenever the file changes, which it does not on an idle site.
 from __future__ import annotations
 
 import logging
+import time
 from contextlib import suppress
 from typing import Final
 
@@ -26,6 +27,9 @@ LOG = logging.getLogger(__name__)
 SETTLE_SECONDS: Final = 0.05
 """The writes of this many seconds share one note, so that its sync does not delay a change."""
 
+MEMBERSHIP_DELAY: Final = 1.0
+"""Few writes change the members, so the server is asked for them only when a change is over."""
+
 
 class LogWatch(Worker):
     """Renews the mark of the Raft log, and the saved addresses of the members."""
@@ -33,6 +37,7 @@ class LogWatch(Worker):
     def __init__(self, settings: Settings) -> None:
         super().__init__("note the state of the Raft log", self._note, SETTLE_SECONDS)
         self._server = IntentServer(settings, REPLY_TIMEOUT)
+        self._membership_due: float | None = 0.0
         self._watch = FolderWatch(settings.state_dir, IN_MODIFY | IN_MOVED_TO, self._notice)
 
     def close(self) -> None:
@@ -43,13 +48,20 @@ class LogWatch(Worker):
         if file == self._server.file.name:
             self.wake()
 
-    def _note(self) -> None:
+    def _note(self) -> float | None:
         if not self._server.clustered or self._server.daemon.pid is None:
-            return
+            return None
         self._server.mark.renew_durably()
+        now = time.monotonic()
+        if self._membership_due is None:
+            self._membership_due = now + MEMBERSHIP_DELAY
+        if now < self._membership_due:
+            return self._membership_due - now
+        self._membership_due = None
         # The member's monitor reports a server that does not reply, and its next write repeats this step.
         with suppress(Unreachable, UserError):
             self._save_membership()
+        return None
 
     def _save_membership(self) -> None:
         status = parse_status(self._server.command("cluster/status", DATABASE))
