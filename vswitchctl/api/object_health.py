@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from functools import partial
 
+from vswitchctl import __version__
 from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.fan_out import Peers
 from vswitchctl.api.host import Host
@@ -32,13 +34,20 @@ def read_site_health(
     """Return the health of the objects. `kinds` limits the checks that the hosts run."""
     intent: Intent = {}
     other_hosts = set[str]()
+    older_hosts = set[str]()
     missing_hosts = set[str]()
     with suppress(Unreachable):  # The status reports an unreachable database.
-        other_hosts = peers.registered().keys() - {host.name}
+        registered = peers.registered()
+        other_hosts = registered.keys() - {host.name}
+        older_hosts = {name for name in other_hosts if registered[name].version != __version__}
         intent = host.store.read()
         missing_hosts = {name for stored in intent.values() for name in stored.hosts} - other_hosts
-    query = (*(("kind", kind) for kind in kinds), ("faults", str(only_faults).lower()), ("recent", "true"))
-    replies = peers.ask_all(PeerRequest(f"{PREFIX}/health", query, seconds=HEALTH_TIMEOUT), other_hosts)
+    query = (*(("kind", kind) for kind in kinds), *([("faults", "true")] if only_faults else []))
+    request = partial(PeerRequest, f"{PREFIX}/health", seconds=HEALTH_TIMEOUT)
+    replies = {
+        **peers.ask_all(request((*query, ("recent", "true"))), other_hosts - older_hosts),
+        **peers.ask_all(request(query), older_hosts),  # They refuse a parameter that they do not know.
+    }
     reports = [
         *host.health.views(kinds, only_faults=only_faults, recent=True),
         *health_of_others(replies),

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 import yaml
 
 from tests.support.api import memory_service
 from tests.support.api.served_tls import served_tls
 from tests.support.paths import TOPOLOGIES
+from vswitchctl import __version__
+from vswitchctl.api.object_health import read_site_health
 from vswitchctl.diagnostics.health.objects import judge_objects
 from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -63,3 +68,22 @@ def test_a_tenant_learns_only_that_a_shared_part_has_a_fault():
             reply = client.get("/health:objects").raise_for_status()
     assert "nodes/red-2" in reply.text and "infrastructure that the tenants share" in reply.text
     assert not any(word in reply.text for word in ("blue", "secret", "hv2", "fabric", "br-1"))
+
+
+def test_a_host_of_an_earlier_release_gets_only_the_parameters_that_it_knows():
+    queries = {}
+
+    def ask_all(request, hosts):
+        queries.update(dict.fromkeys(hosts, request.query))
+        return {}
+
+    hosts = {"hv2": StoredHost("hv2", __version__), "hv3": StoredHost("hv3", "0.13.0")}
+    peers = SimpleNamespace(registered=lambda: hosts, ask_all=ask_all)
+    host = SimpleNamespace(
+        name="hv1",
+        store=SimpleNamespace(read=dict),
+        health=SimpleNamespace(views=lambda *_, **__: ()),
+        maintenance=SimpleNamespace(hosts=tuple),
+    )
+    read_site_health(host, peers, None, (), only_faults=False)
+    assert queries == {"hv2": (("recent", "true"),), "hv3": ()}
