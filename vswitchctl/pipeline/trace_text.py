@@ -55,6 +55,8 @@ _HEADING_LINE = rf"(?!{_SEPARATOR_LINE})[^\n]*\n"  # This is any line other than
 _SECTION = re.compile(rf"\n{_SEPARATOR_LINE}((?:{_HEADING_LINE})+){_SEPARATOR_LINE}")
 """A pattern for a section heading in `ofproto/trace` output. With NAT, a heading has several lines."""
 _COMMIT = re.compile(r"ct\(commit(?:,force)?,zone=(\d+)")
+_READ_PORT = re.compile(r"(?:tp|tcp|udp|sctp)_(?:src|dst)=\w+(?:/(0x[0-9a-f]+))?")
+_WHOLE_PORT = 0xFFFF
 _LENGTH_CHECK = re.compile(r"check_pkt_larger\((\d+)\)->")
 _MIRROR = re.compile(r"received on port (\S+), which is reserved exclusively for mirroring")
 """A pattern for the trace message that says a packet was dropped on a mirror port.
@@ -170,6 +172,7 @@ class Traced:
     - `commits` lists the conntrack zones in which the connection is committed.
     - `mirror_port` is set if the packet was dropped because it arrived on a mirror's output port.
     - `measured` is the packet length check on the path, if any.
+    - `port_bits` has the bits that the tables have read of any transport port, also one of conntrack.
 
     If there is a length check, the later steps assume a short packet, and `final` shows the packet at the
     check.
@@ -184,6 +187,7 @@ class Traced:
     measured: LengthCheck | None = None
     mirror_port: str = ""
     datapath_actions: str = ""
+    port_bits: int = _WHOLE_PORT
 
 
 class _ForkPoint(NamedTuple):
@@ -451,7 +455,17 @@ def parse_trace(text: str) -> Traced:
         measured=reader.measured,
         mirror_port=mirror[1] if mirror else "",
         datapath_actions=datapath_actions,
+        port_bits=_find_port_bits(text_after("Megaflow: ", first_section)),
     )
+
+
+def _find_port_bits(megaflow: str | None) -> int:
+    if megaflow is None:
+        return _WHOLE_PORT
+    bits = 0
+    for mask in _READ_PORT.findall(megaflow):
+        bits |= int(mask, 16) if mask else _WHOLE_PORT
+    return bits
 
 
 def _complete_forks(points: list[_ForkPoint], sections: list[str], original_flow: str) -> list[Fork]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -129,3 +131,16 @@ def test_a_connection_is_known_from_both_sides() -> None:
     carried = CONNECTION.replace(",mark=1", ",mark=6")
     assert match_conntrack_entry(carried, forth) == ("est|rpl|trk", 2), "it stands the wrong way round"
     assert match_conntrack_entry(CONNECTION, (*forth[:3], "40001", "80")) is None
+
+
+@pytest.mark.parametrize(
+    ("megaflow", "bits"),
+    [
+        ("Megaflow: recirc_id=0,eth,tcp,in_port=3,nw_src=10.1.0.0/24,nw_frag=no", 0),
+        ("Megaflow: eth,tcp,tp_src=0x8000/0x8000,tp_dst=0x50/0x7ff0", 0xFFF0),
+        ("Megaflow: ct_nw_proto=6,ct_tp_dst=80,eth,tcp", 0xFFFF),
+        ("", 0xFFFF),
+    ],
+)
+def test_the_megaflow_says_which_bits_of_the_ports_were_read(megaflow: str, bits: int) -> None:
+    assert parse_trace(re.sub(r"Megaflow: .*", megaflow, text("resumed"))).port_bits == bits

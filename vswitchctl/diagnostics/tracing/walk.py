@@ -157,6 +157,8 @@ class Walk:
     examined: dict[str, set[str]] = field(default_factory=dict)
     obstacle: Obstacle | None = None
     is_cut_off: bool = False
+    port_bits: int = 0
+    """The bits of the transport ports on which the path depends."""
 
     def way_to(self, step: int) -> list[int]:
         """Return the indexes of the steps from the start of the path to `step`, in order."""

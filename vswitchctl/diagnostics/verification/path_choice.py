@@ -22,21 +22,25 @@ HASH_BITS = 16
 class PathChoice:
     """The one path that `hashes` select for a check, or all equal paths if it is None.
 
-    `has_skipped_paths` becomes true if a packet of the check had another path.
+    `has_skipped_paths` becomes true if a packet of the check had another path. `port_bits` has the bits of
+    the transport ports on which any of its traces depends.
     """
 
     hashes: Hashes | None = None
     has_skipped_paths: bool = False
+    port_bits: int = 0
 
     def trace(
         self, create_walker: Callable[[Hashes], Walker], bridge: str, port: int
     ) -> TraceGenerator[list[Walk]]:
         if self.hashes is None:
-            return (yield from trace_equal_paths(create_walker, bridge, port))
-        walk = yield from create_walker(self.hashes).asking(bridge, port)
-        if walk.choices:
-            self.has_skipped_paths = True
-        return [walk]
+            walks = yield from trace_equal_paths(create_walker, bridge, port)
+        else:
+            walks = [(yield from create_walker(self.hashes).asking(bridge, port))]
+            self.has_skipped_paths |= bool(walks[0].choices)
+        for walk in walks:
+            self.port_bits |= walk.port_bits
+        return walks
 
 
 def vary_single_paths(bridges: Collection[str]) -> Iterator[PathChoice]:

@@ -58,6 +58,7 @@ from vswitchctl.diagnostics.verification.packets import (
 )
 from vswitchctl.diagnostics.verification.path_choice import PathChoice, vary_single_paths
 from vswitchctl.diagnostics.verification.protections import site_protections
+from vswitchctl.diagnostics.verification.proven_ports import ProvenPorts
 from vswitchctl.diagnostics.verification.reasons import deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.sample import (
     Sample,
@@ -300,6 +301,7 @@ class _Proof:
         self._total = 0
         self._is_limited = False
         self._tested: set[SampledPacket] = set()
+        self._proven = ProvenPorts(expectations)
         self._incomplete_count = 0
         self.outside: list[NatPath] = []
         self.differences: list[DifferenceView] = []
@@ -339,7 +341,10 @@ class _Proof:
         senders = [group[0].end for group in group_by_policy_and_bridge(self._expectations, sources)]
         nat_paths = self._select_nat_paths(sources, targets)
         by_kind = (
-            [_Check(_PAIR, partial(self._check_pair, packet)) for packet in sample.questions],
+            [
+                _Check(_PAIR, partial(self._check_pair, packet))
+                for packet in self._proven.order(sample.questions)
+            ],
             [_Check(_FLOOD, partial(self._check_flooding, end)) for end in senders],
             [_Check(_NAT_PATH, partial(self._check_nat_path, path)) for path in nat_paths],
         )
@@ -383,6 +388,11 @@ class _Proof:
             self.unknowns[reason] = UnknownView(kind="limit", reason=reason, remedy=remedy)
 
     def _check_pair(self, sampled: SampledPacket, paths: PathChoice) -> TraceGenerator[bool]:
+        alike = self._proven.find(sampled, paths)
+        if alike is not None:
+            paths.has_skipped_paths = alike.has_skipped_paths
+            self._tested.add(sampled)
+            return True
         trace = self._verify_packet(sampled, paths)
         if self._expectations.verdicts(sampled.source, sampled.to)[sampled.traffic].reaches:
             trace = self._noting_stopped_hosts((sampled.source, sampled.to), trace)
@@ -392,6 +402,8 @@ class _Proof:
             self._tested.discard(sampled)  # It may have passed on its first path.
             raise
         self._tested.add(sampled)
+        if has_passed:
+            self._proven.add(sampled, paths)
         return has_passed
 
     def _check_flooding(self, end: str, paths: PathChoice) -> TraceGenerator[bool]:

@@ -14,6 +14,7 @@ from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.flows.learned_addresses import Claim, read_claims
 from vswitchctl.diagnostics.health.check import HealthSnapshot
+from vswitchctl.model.derived import derived
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -59,6 +60,7 @@ def _find_rivals(loop: LoopHandle, stored: Stored) -> dict[Claim, str]:
     return rivals
 
 
+@derived("nodes", versions=1)
 def _index_holders(topology: Topology) -> dict[tuple[str, str], str]:
     """Return the endpoints by network and address, except those that may use other MAC addresses."""
     holders = {}
