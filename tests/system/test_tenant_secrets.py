@@ -75,6 +75,7 @@ def list_values(site: TenantSite, tenant: str) -> dict[str, list[Any]]:
         "rule": [1],
         "cookie": ["0/0"],
         "source": ["desired"],
+        "to": [*names["nodes"], *owned.addresses],
         "format": ["ofctl"],
         "structured": [True],
         "fields": ["words,actions"],
@@ -86,6 +87,7 @@ def list_values(site: TenantSite, tenant: str) -> dict[str, list[Any]]:
         "wait": [0],
         "kind": ["next-hop", "static"],
         "faults": [True],
+        "recent": [True],
         "after_change": [True],
         "protocol": ["icmp"],
         "state": ["established"],
@@ -106,6 +108,9 @@ def generate_reads(call: Call, site: TenantSite, tenant: str, random: Random) ->
         path = call.path.format(name=name, topology=NAME, migration=values["migration"][0])
         if named == tenant or name != NAME:
             yield path, {}, None
+        if "to" in parameters:  # Both ends are required.
+            source = random.choice(site.owned[tenant].names["nodes"])
+            yield path, {"source": source, "to": random.choice(values["to"])}, None
         for parameter in random.sample(parameters, len(parameters) // 3):
             yield path, {parameter: random.choice(values[parameter])}, None
 
