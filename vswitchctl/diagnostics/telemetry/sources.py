@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.telemetry.counts import limits
 from vswitchctl.model.document.vlan_interfaces import carrier_of
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.counters import CounterKey
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
@@ -38,14 +39,16 @@ def find_sources(done: Pass) -> dict[CounterKey, Source]:
 
     sources: dict[CounterKey, Source] = {}
     for port, spec in done.desired.ovs.ports.items():
-        link = names.links.get(spec.owner)
-        for end in link.ends if link else ():
-            if split_end(end).interface:
-                identity = identify(spec.owner.topology, end)
-                if spec.type != "patch":
-                    sources[port.name] = Source("port", "", *identity)
-                for direction, rule in OUTSIDE_RULES.items():
-                    sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
+        # The topology lacks the link of a VM that is arriving or has just left, so only its name has the end.
+        link = split_entity(spec.owner.entity).name
+        end = link.removeprefix(f"{port.bridge}--").removesuffix(f"--{port.bridge}")
+        stored = done.intent.get(spec.owner.topology)
+        if end != link and stored and stored.topology.interface(end):
+            identity = identify(spec.owner.topology, end)
+            if spec.type != "patch":
+                sources[port.name] = Source("port", "", *identity)
+            for direction, rule in OUTSIDE_RULES.items():
+                sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
     for meter, topology, end, direction in limits(done.desired.meter_owners):
         if topology in done.intent:
             sources[meter] = Source("limit", direction, *identify(topology, end))

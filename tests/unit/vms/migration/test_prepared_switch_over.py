@@ -12,6 +12,7 @@ from tests.support.samples.many_vms import FEW, MANY, mac, stored
 from tests.support.simulation.compiled import compiled_with_ports
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.compiler.compile import Compiler, compile_topology, with_placeholder_ofports
+from vswitchctl.diagnostics.telemetry.sources import find_sources
 from vswitchctl.intent.reports.runtime_state import RuntimeState
 from vswitchctl.model.flow import table_id
 from vswitchctl.model.state.domains import ObservedDomains, Vif, VifKey, VmFacts
@@ -20,6 +21,7 @@ from vswitchctl.model.state.resources import Facts, NetlinkState, ObservedNetlin
 from vswitchctl.pipeline.app import load_apps
 from vswitchctl.pipeline.tables import OUTSIDE_TABLES
 from vswitchctl.reconcile.host_state import HostState
+from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import PREDICTED_TOPOLOGIES
 from vswitchctl.vms.migration.state_machine import expected_moves
 from vswitchctl.vms.migration.vm_states import VmStateReader
@@ -79,7 +81,10 @@ def test_a_switch_over_changes_no_port_or_flow_whose_counters_must_be_read_first
     facts = Facts(host=name, system_datapath=True, vms=VmFacts({nic: Vif("vnet0", ours=True)}))
 
     def counted(*moves):
-        desired = compiled_with_ports(RuntimeState()(site, moves, frozenset()), facts)
+        moved = RuntimeState()(site, moves, frozenset())
+        desired = compiled_with_ports(moved, facts)
+        # The last bytes need their labels even if the daemon has never seen the VM's link to this bridge.
+        assert find_sources(Pass(desired=desired, intent={"t": moved}))["vnet0"].labels[2] == "vm1"
         flows = desired.flows[name.replace("hv", "br")].whole
         return desired.ovs.ports, {key: flows[key] for key in flows if table_id(key) in OUTSIDE_TABLES}
 
