@@ -42,8 +42,12 @@ class Definition:
 def read_definition(network: LibvirtNetwork) -> Definition:
     """Return the settings and the leases of a running network. Raises ApplyError."""
     with _open(network) as handle:
-        root = xml.read(handle.XMLDesc(0))
         leases = [KnownHost(row["mac"], row["hostname"] or "", row["ipaddr"]) for row in handle.DHCPLeases()]
+        return parse_definition(handle.XMLDesc(0), leases)
+
+
+def parse_definition(text: str, leases: Collection[KnownHost] = ()) -> Definition:
+    root = xml.read(text)
     _, ip = next(_list_dhcp_elements(root), (0, ET.Element("ip")))
     records = []
     for host in root.findall("dns/host"):
