@@ -39,4 +39,5 @@ def inside_flows(owner: Owner, subnets: tuple[str, ...]) -> Iterator[Flow]:
 def counting_flows(port: SwitchPort, versions: tuple[int, ...]) -> Iterator[Flow]:
     for direction, template in _COUNT.items():
         for version in versions:
-            yield template(cookie(port.owner, OUTSIDE_RULES[direction]), port=port.ofport, ip=_IP[version])
+            rule = OUTSIDE_RULES[direction, version]
+            yield template(cookie(port.owner, rule), port=port.ofport, ip=_IP[version])

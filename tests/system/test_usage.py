@@ -97,3 +97,20 @@ def test_the_figures_mean_what_they_say(site):
     assert {sample.labels["tenant"] for sample in samples(text)} == {"red"}
     assert {sample.labels["node"] for sample in samples(text, "vswitchctl_interface_bytes_total")} == {"slow"}
     assert "secret" not in text
+
+
+def test_traffic_is_not_counted_again_when_a_network_loses_an_ip_version(site, tmp_path):
+    def outside():
+        return Scrape(site)("vswitchctl_interface_outside_bytes_total", node="slow", direction="out")
+
+    run("ip", "-n", "used-lan", "address", "add", "192.0.2.1/24", "dev", "eth0")
+    run("ip", "-n", "slow", "route", "add", "192.0.2.0/24", "dev", "eth0")
+    run(*ping("-c50", "-i0.02", "-s1000", "192.0.2.1"))
+    until(lambda: outside() == 50 * 1042, "the pings count as outside traffic")
+    file = tmp_path / "used.yaml"
+    file.write_text(TOPOLOGY.replace(', "fd00:1::/64"', "").replace(', "fd00:1::9/64"', ""))
+    site.apply(file)
+    run("ip", "-n", "slow", "route", "replace", "192.0.2.0/24", "dev", "eth0")
+    run(*ping("-c1", "-s1000", "192.0.2.1"))
+    until(lambda: outside() > 50 * 1042, "the last ping is counted")
+    assert outside() == 51 * 1042

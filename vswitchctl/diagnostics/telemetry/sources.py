@@ -47,7 +47,7 @@ def find_sources(done: Pass) -> dict[CounterKey, Source]:
             identity = identify(spec.owner.topology, end)
             if spec.type != "patch":
                 sources[port.name] = Source("port", "", *identity)
-            for direction, rule in OUTSIDE_RULES.items():
+            for (direction, _), rule in OUTSIDE_RULES.items():
                 sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
     for meter, topology, end, direction in limits(done.desired.meter_owners):
         if topology in done.intent:

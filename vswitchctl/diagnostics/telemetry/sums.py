@@ -103,9 +103,7 @@ class Sums(Watcher):
         ofports = self._loop.ofports() if counts else {}
         with self._lock:
             done = self._loop.snapshot().last_pass
-            if (
-                done.ovs is None
-            ):  # No pass has read the host yet, so every bridge and rule would seem deleted.
+            if done.ovs is None:  # Before the first pass, every bridge and rule would seem deleted.
                 return
             current = self._find_sources(done)
             self._sources |= current
