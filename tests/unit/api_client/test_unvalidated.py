@@ -221,6 +221,8 @@ def test_the_client_knows_each_field_that_the_previous_release_lacks(
     """Without pydantic, a missing field crashes `apply`, so `Client` must recognize such a reply."""
     released = released_fields("field", api_objects(current_openapi()), read_promises())
     released.add(("UndoneGeneration", "needs_overwrite"))  # `undone_text.py` reads it with a default.
+    released.add(("TrafficChange", "absent_vm"))  # So does `plan_text.py`.
+    released |= {("ImpactLine", "absent_vm"), ("OutsideView", "one_way")}  # `apply` asks for no impact.
     schema = view.model_json_schema(mode="serialization")
     for name, body in {view.__name__: schema, **schema["$defs"]}.items():
         for field in body.get("properties", ()):
