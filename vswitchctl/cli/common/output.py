@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 from vswitchctl.cli.common.progress import progress
 from vswitchctl.cli.common.short_names import display_line
 from vswitchctl.errors import UserError
-from vswitchctl.runtime.control_characters import escape_document, escape_markup
+from vswitchctl.runtime.control_characters import escape_document, escape_line, escape_markup
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -90,6 +90,14 @@ def print_lines(lines: Iterable[str], *, err: bool = False) -> None:
     stream = sys.stderr if err else sys.stdout
     stream.writelines(f"{display_line(line)}\n" for line in lines)
     stream.flush()  # Flush, so that stdout and stderr stay in order if both go to one file.
+
+
+def overwrite_line(text: str, old_width: int) -> int:
+    """Replace the unfinished line on standard error, and return its new width. An empty text clears it."""
+    line = escape_line(text).ljust(old_width)
+    sys.stderr.write(f"\r{line}" if text else f"\r{line}\r")
+    sys.stderr.flush()
+    return len(line)
 
 
 def print_document(text: str, *, markup: bool = False) -> None:

@@ -41,11 +41,12 @@ def progress(text: str) -> Iterator[Step]:
 
 
 def _show(step: Step, ended: threading.Event) -> None:
-    line = ""
+    from vswitchctl.cli.common.output import overwrite_line  # That module imports this one.
+
+    width = 0
     while not ended.wait(INTERVAL):
         seconds = time.monotonic() - _STARTED
         if seconds >= DELAY:
-            line = f"{step.text} ({seconds:.0f} s)".ljust(len(line))
-            print(f"\r{line}", end="", file=sys.stderr, flush=True)
-    if line:
-        print(f"\r{' ' * len(line)}\r", end="", file=sys.stderr, flush=True)
+            width = overwrite_line(f"{step.text} ({seconds:.0f} s)", width)
+    if width:
+        overwrite_line("", width)
