@@ -58,7 +58,12 @@ class TakeoverConverter(DatabaseWorker):
             try:
                 self._convert(stored, domains)
             except (VswitchctlError, OSError) as error:
-                LOG.info("topology '%s' keeps its DHCP and DNS service for now: %s", name, error)
+                LOG.info(
+                    "topology '%s' keeps its DHCP and DNS service for now: %s",
+                    name,
+                    error,
+                    extra={"topology": name},
+                )
                 must_retry = True
         return RETRY_INTERVAL if must_retry else None
 

@@ -59,7 +59,7 @@ class RoutedReplies(HostSetting[str, _Host]):
             for device, host in difference.items():
                 error = _set_filter(channel, device, host) if host is not None else None
                 if error is not None:
-                    problems[device] = Problem("failed", f"cannot add a tc filter to {device}: {error}")
+                    problems[device] = Problem("failed", f"cannot add an ingress filter to {device}: {error}")
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
