@@ -48,6 +48,7 @@ def test_nouns_say_what_is_declared_and_where(api: Served) -> None:
         "description": "",
         "tenant": "red",
         "tag": 1,
+        "uplink_vlans": [],
         "subnets": ["10.1.0.0/24"],
         "gateway": ["10.1.0.254"],
         "mtu": 1500,

@@ -163,7 +163,7 @@ def test_only_an_apply_that_edits_a_topology_accepts_earlier_probes(cli: Command
     monkeypatch.setattr(
         api.service.health,
         "views",
-        lambda kinds, after_change, only_faults=False: asked.append(after_change) or (),
+        lambda kinds, after_change, only_faults=False, recent=False: asked.append(after_change) or (),
     )
     file = cli.write_topology()
     assert cli.run("apply", "--yes", file).code == 0

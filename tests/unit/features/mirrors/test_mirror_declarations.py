@@ -83,7 +83,8 @@ def test_hosts_on_a_physical_lan_need_a_tunnel_or_a_local_sensor() -> None:
     document = yaml.safe_load((ROOT / "tests/acceptance/shop.yaml").read_text())
     mirror_the_database(document)
     stored = allocated(load_text(yaml.safe_dump(document)).require())
-    for host, tables in (("hv1", set()), ("hv3", {130, 131, 132, 133})):
+    counters = {134, 135}  # These tables count the traffic with the outside.
+    for host, tables in (("hv1", counters), ("hv3", {130, 131, 132, 133} | counters)):
         flows = compiled_with_ports(stored, Facts(host=host)).flows[f"br-{host}"]
         assert {table for table, _ in lines_of(flows.items()) if table >= 130} == tables
     document["nodes"]["ids"]["bridge"] = "br-hv1"
