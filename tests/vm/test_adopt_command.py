@@ -562,3 +562,31 @@ def test_a_bridge_that_borrows_the_mac_address_of_a_vms_port_gets_a_remedy(host,
     adopt(host, "br0")
     stack.cli("destroy", "br0", "--yes")
     assert_short_pauses(guest, HOST)
+
+
+def test_rules_and_port_security_cover_ipv6(host, stack):
+    start_default(
+        host, DEFAULT.replace("<route ", "<ip family='ipv6' address='fd00:5::1' prefix='64'/><route ")
+    )
+    web, db = boot(host, "web"), boot(host, "db")
+    target = "fd00:5::5054:ff:feaa:0"
+    reaches(db, ADDRESSES["web"], target)
+    adopt(host, "default")
+    reaches(db, target)
+    connect_from = f"timeout {scaled(2):.0f} wget -qO- http://[{target}]/"
+    assert db.succeeds(connect_from)
+    file = host.directory / "adopted.yaml"
+    for peer in ("network=default", "default/db"):
+        stack.apply_text(file.read_text())
+        stack.cli("acl", "add", "vms", "--from", peer, "--tcp", "80", "--action", "deny", "--yes")
+        assert not db.succeeds(connect_from), peer
+    assert db.succeeds(
+        "ip address add fd00:5::77/64 dev eth0 && ip address del fd00:5::5054:ff:feaa:2/64 dev eth0"
+    )
+    reaches(db, target)
+    assert not db.succeeds(connect_from)
+    stack.apply_text(file.read_text().replace("port_security: false", "port_security: true"))
+    reaches(web, "fd00:5::1")
+    until(lambda: fetch(host, f"[{target}]") == "web", "the host reaches the VM over IPv6")
+    assert not stack.get("/status")["problems"]
+    stack.cli("trace", "default/web", "fd00:5::1")

@@ -231,10 +231,12 @@ def _list_hosts_of_transit(transit: Network) -> Iterator[str]:
 
 
 def _with_addresses(network: Network, facts: AdoptedFacts) -> Network:
-    """Add libvirt's IPv4 subnets and the host's addresses. The topology has no part in its IPv6."""
-    own = [address for address in map(ip_interface, facts.addresses) if address.version == 4]
+    """Add libvirt's subnets and the host's addresses. Our own DHCP service replaces libvirt only in IPv4."""
+    addresses = list(map(ip_interface, facts.addresses))
+    own = [address for address in addresses if address.version == 4]
     written = list(map(ip_network, network.subnets))
-    added = [address.network for address in own if not any(map(address.network.overlaps, written))]
+    subnets = [address.network for address in (own if network.dhcp else addresses)]
+    added = [subnet for subnet in subnets if not any(map(subnet.overlaps, written))]
     host_ip = network.host_ip if network.dhcp or not own else str(own[0].ip)
     kind = IsolatedAdopted if facts.bridge and not facts.forward else Adopted
     changes = {

@@ -64,7 +64,7 @@ def address_of(guest: Console, device: str = "eth0") -> str:
 def fetch(host: Hypervisor, address: str, namespace: str = "") -> str:
     """Return the name of the guest whose web server replies to the host or to a namespace, or ''."""
     inside = ("ip", "netns", "exec", namespace) if namespace else ()
-    curl = ("curl", "-qs", "--noproxy", "*", "-m", str(scaled(2)), f"http://{address}/")
+    curl = ("curl", "-qgs", "--noproxy", "*", "-m", str(scaled(2)), f"http://{address}/")
     return host.run(*inside, *curl, check=False).strip()
 
 

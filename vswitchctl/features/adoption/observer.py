@@ -61,14 +61,15 @@ class AdoptionObserver:
             leased = lease_file.read_leases(network)
             reserved = lease_file.read_static_hosts(network)
         except OSError as error:
-            LOG.warning("cannot read the leases of libvirt network '%s': %s", network.name, error)
+            message = "cannot read the leases of libvirt network '%s': %s"
+            LOG.warning(message, network.name, error, extra={"topology": topology})
             return
         taken = {lease.address for lease in leased}
         reserved = [lease for lease in reserved if lease.address not in taken]
         for entries, is_reserved in ((leased, False), (reserved, True)):
             # A guest that has changed its client ID has several leases, of which the latest counts.
-            latest = {mac: address for mac, address in entries if ":" not in address}
-            for mac, address in latest.items():
+            latest = {(mac, ":" in address): address for mac, address in entries}
+            for (mac, _), address in latest.items():
                 for own in map(ip_interface, facts.addresses):
                     if ip_address(address) in own.network:
                         prefixed = f"{address}/{own.network.prefixlen}"

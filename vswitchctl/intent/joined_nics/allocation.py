@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
 from vswitchctl.errors import Conflict
@@ -21,6 +21,7 @@ from vswitchctl.intent.joined_nics.notes import (
     split_subject,
 )
 from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.ip_numbers import eui64
 from vswitchctl.model.meter import NUMBERS
 from vswitchctl.model.state.adopted_networks import AdoptedLease
 from vswitchctl.model.state.intent import Stored
@@ -333,15 +334,20 @@ class JoinedNicRowBuilder:
         subnets = index_subnets(self._effective_networks[nic.network].subnets)
         leased: list[str] = []
         reserved: list[str] = []
+        ipv6 = list(_list_slaac_addresses(nic.mac, self._effective_networks[nic.network].subnets))
         for lease in self._leases_by_nic.get((nic.network, nic.mac), ()):
             address = strip_prefix_length(lease.address)
-            if address in assigned or (nic.network, address) not in self._fixed_in_file:
+            if ":" in address:
+                ipv6.insert(0, lease.address)
+            elif address in assigned or (nic.network, address) not in self._fixed_in_file:
                 (reserved if lease.is_reserved else leased).append(lease.address)
         written = []
         for address in assigned:
             if subnet := subnets.find(ip_address(address)):
                 written.append(f"{address}/{subnet.prefixlen}")
-        return " ".join(leased or written or reserved)
+        found = leased or written or reserved
+        # A NIC without any address is named by its MAC address, which also covers a static IPv4 address.
+        return " ".join(dict.fromkeys([*found, *ipv6])) if found else ""
 
     def _former_addresses(self, nic: JoiningNic, former: JoinedNic | None) -> list[str]:
         """Return the addresses that a NIC had in its network, from its former row or its VM's locks."""
@@ -383,3 +389,10 @@ class JoinedNicRowBuilder:
             # The first holder counts, so a NIC keeps an address that a neighbour has claimed too.
             pool.hold("neighbour", self._learned_from_others(name))
         return self._address_pools[name]
+
+
+def _list_slaac_addresses(mac: str, subnets: Iterable[str]) -> Iterator[str]:
+    """Yield the addresses that a guest derives from its MAC address by default (RFC 4862 section 5.5.3)."""
+    for subnet in map(ip_network, subnets):
+        if subnet.version == 6 and subnet.prefixlen == 64:
+            yield f"{subnet[eui64(int(mac.replace(':', ''), 16))]}/64"

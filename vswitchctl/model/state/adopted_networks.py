@@ -34,7 +34,7 @@ class AdoptedFacts(BaseModel):
 
 
 class AdoptedLease(NamedTuple):
-    """An IPv4 address, with its prefix length, that libvirt has leased to a NIC or else only reserves."""
+    """An address, with its prefix length, that libvirt has leased to a NIC or else only reserves."""
 
     topology: str
     network: str
