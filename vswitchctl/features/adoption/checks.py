@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
-from typing import Final
 
 from vswitchctl.model.document.networks import Network
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
-from vswitchctl.topology.queries.adopted import adopted_networks, find_external_bridge
+from vswitchctl.topology.queries.adopted import (
+    REPLACE_LIBVIRTS_SERVICE,
+    adopted_networks,
+    find_external_bridge,
+)
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
 from vswitchctl.topology.queries.routing import find_router
-
-REPLACE_LIBVIRTS_SERVICE: Final = (
-    "give the network 'adopted: {ip: ADDRESS}', 'dhcp: {resolvers: ADDRESS}' and 'subnets', with the address "
-    "and the subnet that 'virsh net-dumpxml' shows"
-)
 
 
 def check_adopted(subject: Subject) -> Iterator[Issue]:
