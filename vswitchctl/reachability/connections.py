@@ -26,6 +26,7 @@ from vswitchctl.reachability.services import (
 )
 from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
+from vswitchctl.topology.queries.adopted import IsolatedAdopted, RoutedAdopted
 
 
 class SideRules(NamedTuple):
@@ -104,10 +105,11 @@ def usable_round_trips(sender: Party, receiver: Party, whole: Way, packets: Pack
 
 def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     """Keep the packets for which the sender has a route, and the receiver has a route back."""
-    way = way._replace(destinations=way.destinations & _routed_along(way, sender, receiver))
+    routed = _routed_along(way, sender, receiver) | _sent_through_host(sender, receiver)
+    way = way._replace(destinations=way.destinations & routed)
     if way.returns_inside is not None:
         way = way._replace(sources=way.sources & way.returns_inside)
-    answered = _routed_along(way, receiver, sender)
+    answered = _routed_along(way, receiver, sender) | answered_through_host(way, receiver, sender)
     if way.returns is not None:
         answered &= way.returns
     if way.seen is None:  # Without source NAT, the replies go to the sources themselves.
@@ -118,6 +120,26 @@ def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     if unanswered:  # NAT may pick an address to which no reply returns, so no packet is kept.
         return way._replace(sources=NOTHING)
     return way
+
+
+def _sent_through_host(sender: Party, receiver: Party) -> Ranges:
+    """Return the destinations to which the host forwards the connections of an adopted libvirt network."""
+    network = sender.site.topology.networks[sender.port.network]
+    is_to_bridge = receiver.port.is_uplink and receiver.port.network == sender.port.network
+    if is_to_bridge and network.host_ip and not isinstance(network.adopted, IsolatedAdopted):
+        return sender.routes.by_others
+    return NOTHING
+
+
+def answered_through_host(way: Way, receiver: Party, sender: Party) -> Ranges:
+    """Return the clients that get the replies which a VM of an adopted libvirt network sends to the host.
+
+    The switch diverts these replies to the router if its NAT has brought the request.
+    """
+    network = receiver.site.topology.networks[receiver.port.network]
+    if way.targets and network.host_ip:
+        return receiver.routes.by_others
+    return _sent_through_host(receiver, sender) if isinstance(network.adopted, RoutedAdopted) else NOTHING
 
 
 def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
