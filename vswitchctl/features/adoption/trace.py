@@ -1,17 +1,68 @@
-"""Leave a trace open if its packet reaches the host, and libvirt's network decides what happens next."""
+"""Stop a trace or leave it open where the host and libvirt's rules decide what happens to its packet."""
 
 from __future__ import annotations
 
-from ipaddress import ip_address
+from collections.abc import Iterator
+from ipaddress import ip_address, ip_interface
 
 from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
 from vswitchctl.diagnostics.tracing.host_bridges import find_bridge_to_host, list_host_bridges
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.legs import Leg, Objection
+from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending
+from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.drivers.through_host.routes import RouteLookup
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.views.health import LOST_NAT
 from vswitchctl.topology.queries.adopted import find_external_bridge
+from vswitchctl.topology.queries.routing import AnyAddress
 from vswitchctl.topology.queries.through_host import find_exits
+
+
+def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
+    """Object to a new connection that the host would have to forward into an adopted bridge."""
+    source = sent.sender
+    if source.is_endpoint or sent.packet.connection is None:
+        return None
+    bridges = list_host_bridges(source.stored, hosts.names.host)
+    is_from_bridge = any(bridge.node == source.end for bridge in bridges)
+    return _check_libvirts_rules(hosts, sent, sent.packet) if is_from_bridge else None
+
+
+def _check_libvirts_rules(hosts: Hosts, sent: Sending, frame: Packet) -> Objection | None:
+    """Object to a packet that libvirt does not let the host forward from one device to another.
+
+    See the forward modes in https://libvirt.org/firewall.html. IPv6 is routed in a NAT network by default.
+    """
+    sender, destination = map(ip_address, frame.addresses)
+    if sender.is_unspecified or sender.is_link_local or frame.is_for_group:
+        return None
+    with RouteLookup() as lookup:
+        if lookup.devices_with(sender) or lookup.devices_with(destination):
+            return None
+        devices_back = lookup.way(sender).devices
+    for facts in _list_local_facts(hosts):
+        is_from_inside = facts.bridge in devices_back
+        if is_from_inside == _contains(facts, destination):
+            continue
+        if not facts.forward:
+            reason = f"libvirt's network '{facts.libvirt}' is isolated"
+        elif facts.forward == "nat" and not is_from_inside and sender.version == 4 and sent.given is None:
+            reason = f"libvirt lets no new connection into its NAT network '{facts.libvirt}'"
+        else:
+            continue
+        return Objection("dropped", f"the host rejects the packet, because {reason}")
+    return None
+
+
+def _list_local_facts(hosts: Hosts) -> Iterator[AdoptedFacts]:
+    """Yield the facts of the adopted libvirt networks that run on this host."""
+    for stored in hosts.names.intent.values():
+        local = {bridge.network for bridge in list_host_bridges(stored, hosts.names.host)}
+        yield from (facts for facts in stored.adopted if facts.libvirt and facts.network in local)
+
+
+def _contains(facts: AdoptedFacts, address: AnyAddress) -> bool:
+    return any(address in ip_interface(own).network for own in facts.addresses)
 
 
 def _receive(hosts: Hosts, request: Leg) -> Objection | None:
@@ -49,7 +100,7 @@ def _check_adopted_bridge(hosts: Hosts, request: Leg, device: str) -> Objection 
     for fault in hosts.faults.of(host).all:
         if fault.cause == cause and not is_for_host:
             return request.leave_open(f"{fault.reason}. {fault.remedy}")
-    return None
+    return _check_libvirts_rules(hosts, request.sent, request.frame)
 
 
-HOOKS = TraceHooks(receive=_receive)
+HOOKS = TraceHooks(admit=_admit, receive=_receive)

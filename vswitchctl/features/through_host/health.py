@@ -28,7 +28,7 @@ from vswitchctl.frames import Station, tcp_segment
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.link_state import LinkState
-from vswitchctl.model.views.health import Blockage, Health
+from vswitchctl.model.views.health import DROPS_INBOUND, Blockage, Health
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
 
 PROBE_PORTS = (49152, 443)
@@ -95,6 +95,7 @@ class ExitObserver:
                 reason=f"the firewall of host {host}{names} drops {traffic} router {host_exit.router}",
                 remedy=exit_remedy(firewalls, host_exit.device, versions).describe(f"Run on host {host}"),
                 blocks=blocks,
+                condition=DROPS_INBOUND if drops_inbound else "",
             )
         if misrouted:
             return fault(

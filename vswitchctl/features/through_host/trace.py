@@ -19,8 +19,10 @@ from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending
 from vswitchctl.diagnostics.tracing.packet import address_of, protocol_and_port
 from vswitchctl.drivers.through_host.exit_routes import find_inbound_obstacle, find_obstacle
+from vswitchctl.drivers.through_host.routes import RouteLookup
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.host_guard import GuardRule
+from vswitchctl.model.views.health import DROPS_INBOUND
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import EXIT_GUARD
 from vswitchctl.topology.queries.routing import AnyAddress
@@ -78,12 +80,23 @@ def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
         reason = find_inbound_obstacle(exit_, sender, destination, exit_devices, is_named=is_named)
         if reason:
             return Objection("dropped", f"the host drops the packet, because {reason}")
-    elif not is_named and any(sender in prefix for prefix in exit_.opened):
+        return _check_firewall(hosts, exit_, sender)
+    if not is_named and any(sender in prefix for prefix in exit_.opened):
         sentence = (
             f"the exit host drops the packet unless its default route leads to {sender}. To find out, "
             f"trace the packet on host {exit_.host or source.stored.home}"
         )
         return Objection("unknown", sentence)
+    return None
+
+
+def _check_firewall(hosts: Hosts, exit_: Exit, sender: AnyAddress) -> Objection | None:
+    """Object if this host's firewall drops the connections that it forwards. Its own are not among them."""
+    for fault in hosts.faults.of(hosts.names.host).all:
+        if fault.name == exit_.device and fault.condition == DROPS_INBOUND:
+            with RouteLookup() as lookup:
+                if not lookup.devices_with(sender):
+                    return Objection("dropped", f"{fault.reason}. {fault.remedy}")
     return None
 
 

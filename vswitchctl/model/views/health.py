@@ -55,6 +55,9 @@ LINK = "link:"
 LOST_NAT = "lost-nat:"
 """The start of the root cause IDs that mean "libvirt no longer translates for this adopted network"."""
 
+DROPS_INBOUND = "drops-inbound"
+"""The condition of an exit whose host's firewall has recently dropped a new connection to the router."""
+
 
 class Blockage(View):
     """A filter that describes which packets are lost because of a fault.
