@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from functools import partial
 
@@ -10,12 +11,15 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.drivers.source_nat import lacks_source_nat
 from vswitchctl.model.concerns import concerning
+from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.views.health import LOST_NAT, Health
+from vswitchctl.topology.queries.nat import inner_address
+from vswitchctl.topology.queries.vm_references import named_endpoints, named_ends
 from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
 
 
@@ -68,6 +72,26 @@ def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
                 remedy=issue.remedy,
                 concern=concerning("rules", issue.message),
             )
+        for vm in sorted(set(_list_targets_without_address(stored.topology))):
+            yield warning(
+                check="adopted forwards",
+                reason=f"the router forwards nothing to VM '{vm}', because that has neither a lease nor an "
+                "entry under 'addresses'",
+                remedy="if the VM does not use DHCP, run: "
+                f"vswitchctl vm address {stored.topology.name} {shlex.quote(vm)} ADDRESS",
+                concern=concerning("forward", vm),
+            )
+
+
+def _list_targets_without_address(topology: Topology) -> Iterator[str]:
+    """Yield the adopted VMs that a port forward or a floating IP names, but whose address is unknown."""
+    for entity, name in named_endpoints(topology):
+        if not Section.ROUTERS.has(entity):
+            continue
+        for end in named_ends(topology, name)[:1]:
+            nic = topology.interface(end)
+            if nic and topology.networks[nic.network].adopted and inner_address(topology, end) is None:
+                yield name
 
 
 HOOKS = HealthHooks(

@@ -1,0 +1,82 @@
+"""Plans, assertions and checks know that the host is the gateway of an adopted libvirt network."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.samples.adoption import DEFAULT, adopt_network, completed
+from vswitchctl.changes.assertions import assertion_issues
+from vswitchctl.changes.declared.view import declared_plan
+from vswitchctl.changes.feature_hooks import HostChange
+from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.nat_paths import find_nat_paths
+from vswitchctl.features.adoption.health import check_adopted
+from vswitchctl.features.dhcp.stale_settings import stale_settings
+from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.reachability.check import stored_assertion_views
+from vswitchctl.topology.joined_nics import with_joined_nics
+
+PLAIN = adopt_network().text
+FORWARDING = PLAIN.replace("  edge:\n", "  edge:\n    forwards: {port: 8080, to: 'default/web:80'}\n")
+
+
+def with_web(text, forward="nat", ip="192.168.122.10/24"):
+    nic = JoinedNic("", "default", "default", "", "uuid", "web", "52:54:00:00:00:01", "", ip, 1, 1, 1)
+    return with_joined_nics(completed(text, replace(DEFAULT, forward=forward)), (nic,))
+
+
+@pytest.mark.parametrize("ip", ["192.168.122.10/24", ""])
+def test_the_gateway_outlasts_the_last_forward(ip):
+    change = HostChange(with_web(FORWARDING, ip=ip), with_web(PLAIN, ip=ip), loop=None)
+    assert not list(stale_settings(change))
+
+
+def test_an_isolated_network_loses_its_way_out_with_the_router():
+    without_router = PLAIN.replace("routers:\n  edge:\n    networks: [default]\n    through_host: true\n", "")
+    change = HostChange(with_web(PLAIN, forward=""), with_web(without_router, forward=""), loop=None)
+    assert {loss.addresses for loss in stale_settings(change)} == {("192.168.122.1",)}
+
+
+def test_a_forward_has_replies():
+    paths = find_nat_paths(Expectations(with_web(FORWARDING).topology))
+    assert [(path.service, path.has_reply) for path in paths] == [("tcp 8080", True)]
+
+
+@pytest.mark.parametrize(
+    ("text", "forward", "status"),
+    [
+        (PLAIN, "route", "holds"),
+        (PLAIN, "open", "holds"),
+        (PLAIN.replace("in, action: allow", "in, action: allow, protocol: udp"), "route", "broken"),
+        (PLAIN, "nat", "broken"),
+        (PLAIN, "", "broken"),
+    ],
+    ids=["routed", "open", "filtered", "nat", "isolated"],
+)
+def test_the_outside_reaches_only_a_routed_network(text, forward, status):
+    always = "expect: {always: [{from: outside, to: {network: default}, protocol: tcp, ports: 80}]}"
+    stored = with_web(text + always, forward)
+    assert [view.status for view in stored_assertion_views(stored)] == [status]
+    issues = assertion_issues(stored.declared, {}, stored, bool, is_valid=True, adopted=stored.adopted)
+    assert bool(list(issues)) == (status == "broken")
+
+
+@pytest.mark.parametrize("forward", ["nat", "route"])
+def test_the_vms_reach_the_outside_through_the_host(forward):
+    always = "expect: {always: [{from: {network: default}, to: outside, protocol: tcp, ports: 80}]}"
+    assert [view.status for view in stored_assertion_views(with_web(PLAIN + always, forward))] == ["holds"]
+
+
+def test_a_forward_to_a_vm_without_a_known_address_is_reported():
+    assert not list(check_adopted(SimpleNamespace(topologies=[with_web(FORWARDING)])))
+    (fault,) = check_adopted(SimpleNamespace(topologies=[with_web(FORWARDING, ip="")]))
+    assert "vswitchctl vm address default default/web ADDRESS" in fault.remedy
+
+
+@pytest.mark.parametrize("forward", ["nat", "route"])
+def test_a_forward_changes_no_other_traffic(forward):
+    plan = declared_plan(with_web(FORWARDING, forward), with_web(PLAIN, forward))
+    assert [(change.gained, change.traffic) for change in plan.traffic] == [(False, "tcp 8080")]
