@@ -24,11 +24,14 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name, node_name
 from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.memo import Latest, Steady
-from vswitchctl.topology.queries.adopted import IsolatedAdopted, adopted_networks, open_acls
+from vswitchctl.topology.queries.adopted import IsolatedAdopted, RoutedAdopted, adopted_networks, open_acls
 from vswitchctl.topology.queries.joining_vms import JoiningBridges
 from vswitchctl.topology.queries.through_host import exit_uplinks
 
 _SECTIONS = ("networks", "nodes", "links", "routers", "hosts")
+
+_KINDS: dict[str, type[Adopted]] = {"": IsolatedAdopted, "route": RoutedAdopted, "open": RoutedAdopted}
+"""The class of `adopted` for each of libvirt's forward modes other than NAT."""
 
 _Settings = TypeVar("_Settings", Interface, PortGroup)
 
@@ -238,7 +241,7 @@ def _with_addresses(network: Network, facts: AdoptedFacts) -> Network:
     subnets = [address.network for address in (own if network.dhcp else addresses)]
     added = [subnet for subnet in subnets if not any(map(subnet.overlaps, written))]
     host_ip = network.host_ip if network.dhcp or not own else str(own[0].ip)
-    kind = IsolatedAdopted if facts.bridge and not facts.forward else Adopted
+    kind = _KINDS.get(facts.forward, Adopted) if facts.bridge else Adopted
     changes = {
         "subnets": (*network.subnets, *map(str, dict.fromkeys(added))),
         "adopted": kind(ip=host_ip, mac=facts.mac if host_ip else None),
