@@ -17,6 +17,9 @@ from vswitchctl.topology.queries.nat import inner_ends, split_port
 from vswitchctl.topology.queries.through_host import port_range
 from vswitchctl.topology.queries.vm_references import parse_reference
 
+_WITHOUT_EFFECT = {"description", "log"}
+"""The fields of a rule that have no effect on the traffic that it admits."""
+
 
 class _Receiver(NamedTuple):
     """A target with its ACLs, and the traffic that it gets. `ports` is empty for a floating IP."""
@@ -114,9 +117,9 @@ def _is_unguarded(topology: Topology, receiver: _Receiver) -> bool:
 
 
 def _list_own(topology: Topology, receiver: _Receiver) -> Iterator[ForwardRule]:
-    wanted = receiver.rule
+    wanted = receiver.rule.model_dump(exclude=_WITHOUT_EFFECT)
     for acl, position, rule in _list_inbound(topology, receiver):
-        if rule == wanted:
+        if rule.model_dump(exclude=_WITHOUT_EFFECT) == wanted:
             yield ForwardRule(acl=acl, index=position, ports=receiver.ports)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.support.samples.named_vms import edited_text, named
 from vswitchctl.api.forward_rules import judge_forward
 
@@ -30,4 +32,9 @@ def test_a_target_behind_a_deny_rule_is_not_unguarded():
 def test_a_rule_belongs_to_a_forward_only_while_no_other_needs_it():
     assert [rule.index for rule in judge(OWN).own] == [0] and not judge(OWN).missing
     assert not judge(OWN, forwards='{port: 8080, to: "db:80"}, {port: 80, to: db}').own
-    assert not judge(OWN.replace("}", ", description: by hand}")).own
+    assert not judge(OWN.replace("80", "[80, 443]")).own
+
+
+@pytest.mark.parametrize("addition", ["description: the shop", "log: true"])
+def test_a_rule_still_belongs_to_its_forward_with_a_description_or_a_log(addition):
+    assert [rule.index for rule in judge(OWN.replace("}", f", {addition}}}")).own] == [0]
