@@ -175,8 +175,12 @@ def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collecti
     """
     if is_address(text):
         return Issue(path, f"{text} is an IP address, not an endpoint", _ADDRESS_REMEDY)
-    remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     node = split_end(text).node
+    if text == node and node not in subject.topology.nodes:
+        nodes = dict.fromkeys(split_end(end).node for end in subject.ends)
+        remedy = subject.suggestion(node, nodes, "the nodes with interfaces are")
+    else:
+        remedy = subject.suggestion(text, subject.ends, "the endpoints are")
     in_libvirt = libvirt_names(subject.topology)
     if in_libvirt and node not in subject.topology.nodes:
         network = next((name for name in in_libvirt if name in networks), next(iter(in_libvirt)))
