@@ -37,7 +37,8 @@ class AddTokenCommand(UserWrite):
         if any(row.name == token.name for row in tables[TOKENS].rows.values()):
             raise Conflict(
                 f"a token named '{token.name}' already exists",
-                "revoke the existing token, or choose another name",
+                f"to replace it, run 'vswitchctl token revoke {token.name}' first, even if it has expired. "
+                "For another user or program, choose another name",
             )
         row = {
             "id": token.id,
