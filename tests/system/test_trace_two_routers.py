@@ -9,7 +9,7 @@ import pytest
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
-from tests.support.traffic.pings import until_pinged
+from tests.support.traffic.pings import pings, until_pinged
 from tests.support.waiting import until
 
 TOPOLOGY = """
@@ -60,3 +60,9 @@ def test_a_forward_of_the_host_is_preferred_to_source_nat_from_a_lan(site: Stack
         until(lambda: ask(PROVIDER, HOST4, 9080, seconds=1), "the forward works")
     for source in ("outside", FAR4):
         assert "from home-exit to the port of vm1:eth0" in site.cli("trace", source, HOST4, "--tcp", "9080")
+
+
+def test_a_blocked_reply_to_the_outside_is_not_blamed_on_a_route(site: Stack) -> None:
+    assert not pings("isp", "192.0.2.12", "-W0.3")
+    sentence = site.json("trace", "192.0.2.1", "192.0.2.12", code=2)["sentence"]
+    assert "the reply does not come back: blocked by acl mute rule 1" in sentence

@@ -24,7 +24,7 @@ from vswitchctl.model.document.nodes import LinuxBridge
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
-from vswitchctl.topology.queries.routing import is_routed, router_of
+from vswitchctl.topology.queries.routing import find_router, is_routed, router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 
@@ -63,11 +63,11 @@ def goal_of(source: Sender, to: Sender | None) -> Destination:
     """
     if to is not None:
         same_network = (to.topology.name, to.network) == (source.topology.name, source.network)
-        routers = router_of(source.topology)
+        router = find_router(source.topology, source.network)
         same_router = (
             to.topology.name == source.topology.name
-            and source.network in routers
-            and routers[source.network] == routers.get(to.network)
+            and router is not None
+            and to.network in (*router.networks, router.outside)
         )
         apart = "" if same_network or same_router else f"network {to.network}"
         return Destination(frozenset({to.via or to.end}), end=True, apart=apart)
