@@ -102,6 +102,34 @@ def test_only_a_change_that_concerns_the_packet_makes_the_result_unknown(
     assert "(iptables-legacy)" in stack.cli("trace", "h1", "h2", code=1)
 
 
+def test_a_filter_for_arp_makes_the_result_unknown(stack: Stack, tmp_path: Path) -> None:
+    build(stack, tmp_path, MANAGED)
+    inside("h2", CHAIN.format("input", "policy drop").replace("table ip", "table arp"))
+    inside("h2", "ip neighbour flush all")
+    assert not pings("h1", "10.0.0.2", "-W0.2")
+    assert "(chain arp own c)" in stack.cli("trace", "h1", "h2", code=1)
+    until_pinged("h1", "fd00::2", "IPv6 needs no ARP")
+    assert traced(stack, "h1", "fd00::2")["delivered"]
+
+
+def test_only_a_wrong_permanent_neighbour_makes_the_result_unknown(stack: Stack, tmp_path: Path) -> None:
+    build(stack, tmp_path, MANAGED)
+    for node, peer, address, to in (
+        ("h1", "h2", "10.0.0.2", "10.0.0.2"),
+        ("h2", "h1", "10.0.0.1", "10.0.0.2"),
+        ("h1", "h2", "fd00::2", "fd00::2"),
+    ):
+        entry = f"ip neighbour replace {address} dev eth0 lladdr"
+        inside(node, f"{entry} 02:00:00:00:00:99")
+        assert not pings("h1", to, "-W0.2")
+        sentence = stack.json("trace", "h1", to, code=1)["sentence"]
+        assert f"namespace {node} has a permanent neighbour entry for {address}" in sentence
+        right_mac = run("ip", "netns", "exec", peer, "cat", "/sys/class/net/eth0/address")
+        inside(node, f"{entry} {right_mac}")
+        until_pinged("h1", to, "the entry is right")
+        assert traced(stack, "h1", to)["delivered"]
+
+
 def test_a_packet_reaches_an_address_that_only_the_namespace_knows(stack: Stack, tmp_path: Path) -> None:
     build(stack, tmp_path, CONTROLLED)
     added = {

@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 from collections import defaultdict
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -42,9 +43,9 @@ def list_own_filters(version: int) -> list[str]:
     """Name what can drop the packets that the thread's namespace itself sends or receives."""
     filters = []
     if has_any_table():  # This saves a run of nft.
-        found = find_dropping_chains("prerouting", "input", "output", "postrouting")
-        chains = found.by_default + found.selectively
-        filters = [f"chain {chain}" for chain in chains if version in VERSIONS_OF_FAMILY[chain.family]]
+        families = ("inet", "ip", "arp") if version == 4 else ("inet", "ip6")
+        found = find_dropping_chains("prerouting", "input", "output", "postrouting", families=families)
+        filters = [f"chain {chain}" for chain in found.by_default + found.selectively]
     program = "ip" if version == 4 else "ip6"
     with suppress(FileNotFoundError):  # The module of iptables-legacy is not loaded.
         if "filter" in Path(f"/proc/thread-self/net/{program}_tables_names").read_text().split():
@@ -52,7 +53,7 @@ def list_own_filters(version: int) -> list[str]:
     return filters
 
 
-def find_dropping_chains(*hooks: str) -> DroppingChains:
+def find_dropping_chains(*hooks: str, families: Collection[str] = VERSIONS_OF_FAMILY) -> DroppingChains:
     """Return the hooks' chains that can drop packets. Skip the tables of vswitchctl and firewalld."""
     found = DroppingChains([], [])
     try:
@@ -64,7 +65,7 @@ def find_dropping_chains(*hooks: str) -> DroppingChains:
         rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
     for base in (entry["chain"] for entry in objects if "chain" in entry):
         chain = Chain(base["family"], base["table"], base["name"])
-        if base.get("hook") not in hooks or chain.family not in VERSIONS_OF_FAMILY:
+        if base.get("hook") not in hooks or chain.family not in families:
             continue
         if chain.table == "firewalld":
             continue

@@ -48,6 +48,18 @@ def read_neighbour(device: str, own_mac: str, address: str) -> str:
     return ""
 
 
+def read_permanent_neighbour(device: str, address: str) -> str:
+    """Return the MAC address of a permanent entry in the thread's namespace, or '' if there is none."""
+    with closing(Channel(0)) as channel:
+        wanted = channel.index(device), ip_address(address).packed
+        for entry in list_neighbours(channel, socket.AF_UNSPEC):
+            _, index, state, _, _ = NEIGHBOUR.unpack_from(entry)
+            values = attributes(entry, NEIGHBOUR.size)
+            if state & NUD_PERMANENT and (index, values[NDA["NDA_DST"]]) == wanted:
+                return values.get(NDA["NDA_LLADDR"], b"").hex(":")
+    return ""
+
+
 def forget_neighbours(device: str, addresses: Collection[str]) -> None:
     """Forget what a device of the thread's namespace has learned about the addresses.
 
