@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import outsider
 from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
@@ -66,3 +67,24 @@ def test_a_blocked_reply_to_the_outside_is_not_blamed_on_a_route(site: Stack) ->
     assert not pings("isp", "192.0.2.12", "-W0.3")
     sentence = site.json("trace", "192.0.2.1", "192.0.2.12", code=2)["sentence"]
     assert "the reply does not come back: blocked by acl mute rule 1" in sentence
+
+
+def test_a_lost_carrier_is_not_blamed_on_a_removed_firewall(site: Stack) -> None:
+    def is_drop_reported() -> bool:
+        assert not ask(PROVIDER, HOST4, 9080, seconds=0.3)
+        return "drops new connections" in str(site.get("/health"))
+
+    chain = 'type filter hook forward priority 0; oifname "exit-*" ct state new drop;'
+    run("nft", f"table inet own {{ chain c {{ {chain} }}; }}")
+    try:
+        with serving("vm1"):
+            until(is_drop_reported, "the drop is reported")
+    finally:
+        run("nft", "delete table inet own")
+    run("ip", "-n", PROVIDER, "link", "set", "down0", "down")
+    try:
+        assert not pings("vm1", FAR4, "-W0.3")
+        until(lambda: site.call("trace", "vm1", FAR4).returncode == 2, "the trace sees the loss")
+        assert "has no carrier" in site.json("trace", "vm1", FAR4, code=2)["sentence"]
+    finally:
+        run("ip", "-n", PROVIDER, "link", "set", "down0", "up")

@@ -85,7 +85,8 @@ class ExitObserver:
         blocks = tuple(Blockage(network=network, next_hop=str(transit.host)) for transit in lost)
         is_ipv4_lost = host_exit.transits[0] in lost
         health = Health.DOWN if is_ipv4_lost else Health.DEGRADED
-        if dropped or drops_inbound:
+        # An inbound drop may be minutes old, and so does not explain why the way out is lost now.
+        if dropped or (drops_inbound and not is_ipv4_lost):
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
