@@ -49,7 +49,7 @@ export function Confirmation({ topology, generation, deadline, onConfirmed, chil
   return (
     <>
       <Notice tone="warn">
-        <div class="notice-actions">
+        <div class="row notice-actions">
           <span>
             Generation {generation} of topology <b>{topology}</b> is not confirmed.{" "}
             {seconds > 0 ? (

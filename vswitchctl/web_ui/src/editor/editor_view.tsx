@@ -165,7 +165,7 @@ function Conflict({
     setDraft(name, { ...draft, text: mergeTexts(draft.base?.text ?? "", draft.text, base.text), base });
   return (
     <Notice tone="warn">
-      <div class="notice-actions">
+      <div class="row notice-actions">
         <span>
           Topology {name} was {applied ? "changed" : "destroyed"} while you were editing. Applying your text
           would undo that change.

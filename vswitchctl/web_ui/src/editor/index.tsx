@@ -101,7 +101,7 @@ const seenRollback = signal(localStorage.getItem(SEEN_ITEM) ?? "0");
 function Dismissible({ tone, text, onDismiss }: { tone: "warn" | "bad"; text: string; onDismiss(): void }) {
   return (
     <Notice tone={tone}>
-      <div class="notice-actions">
+      <div class="row notice-actions">
         <span>{text}</span>
         <button class="small" onClick={onDismiss}>
           Dismiss
