@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -57,3 +59,41 @@ def test_a_draft_returns_only_to_its_author_and_ends_with_a_logout(browser, api)
         with page.expect_event("load"):
             button(page, "Log out").click()
         assert "vswitchctl.draft" not in read_storage(page)
+
+
+@pytest.fixture
+def tabs(browser, api) -> Iterator[list[Page]]:
+    """Open the editor in two tabs of one browser, under one name."""
+    secret = api.tokens.create(NewToken(name="carol", role=Role.OPERATOR)).secret
+    with api.client(secret) as http:
+        text, headers = "name: small\nnodes: {br0: {kind: bridge}}\n", {"content-type": "application/yaml"}
+        http.put("/topologies/small?wait=20&file=s.yaml", content=text, headers=headers).raise_for_status()
+    with browser.new_context(ignore_https_errors=True) as context:
+        pages = [context.new_page(), context.new_page()]
+        for page in pages:
+            page.goto(f"{api.url}/ui/#edit/small")
+            page.get_by_label("Token").fill(secret)
+            page.get_by_label("Token").press("Enter")
+            expect(editor(page)).to_contain_text("name: small")
+        yield pages
+
+
+def type_line(page: Page, line: str) -> None:
+    stored = read_storage(page)
+    editor(page).press("Control+Home")
+    page.keyboard.insert_text(f"{line}\n")
+    until(lambda: read_storage(page) != stored, "the draft is stored")
+
+
+def test_two_tabs_keep_the_text_of_both(tabs) -> None:
+    first, second = tabs
+    type_line(first, NOTE)
+    expect(editor(second)).to_contain_text(NOTE)
+    type_line(second, "# From the second tab")
+    expect(editor(first)).to_contain_text("# From the second tab")
+    first.reload()
+    expect(editor(first)).to_contain_text(f"# From the second tab{NOTE}")
+
+    first.once("dialog", lambda question: question.accept())
+    button(first, "Discard the edits").click()
+    expect(editor(second)).not_to_contain_text(NOTE)

@@ -35,18 +35,25 @@ export async function loadDrafts({ name, draft_key: secret = "" }: Schemas["Call
   // A page that is served without TLS from another computer has no `crypto.subtle`.
   key = (async () => crypto.subtle.importKey("raw", bytes, "AES-GCM", false, ["encrypt", "decrypt"]))();
   key.catch((error) => (storageError.value = messageOf(error)));
-  const loaded = new Map<string, Draft>();
-  for (const item of listItems()) {
-    try {
-      const stored = Uint8Array.from(localStorage.getItem(item)!, (character) => character.charCodeAt(0));
-      const cipher = { name: "AES-GCM", iv: stored.slice(0, IV_BYTES) };
-      const plain = await crypto.subtle.decrypt(cipher, await key, stored.slice(IV_BYTES));
-      loaded.set(item.slice(prefix.length), JSON.parse(new TextDecoder().decode(plain)));
-    } catch {
-      continue; // The item belongs to another site that was once served at this address.
-    }
+  // The tabs of one person share each draft, so that none overwrites the text of another.
+  addEventListener("storage", ({ key: item }) => {
+    if (item?.startsWith(prefix)) writing = writing.then(() => load(item));
+  });
+  for (const item of listItems()) await load(item);
+}
+
+async function load(item: string): Promise<void> {
+  const topology = item.slice(prefix.length);
+  const text = localStorage.getItem(item);
+  if (!text) return show(topology, undefined);
+  try {
+    const stored = Uint8Array.from(text, (character) => character.charCodeAt(0));
+    const cipher = { name: "AES-GCM", iv: stored.slice(0, IV_BYTES) };
+    const plain = await crypto.subtle.decrypt(cipher, await key, stored.slice(IV_BYTES));
+    show(topology, JSON.parse(new TextDecoder().decode(plain)));
+  } catch {
+    // The item belongs to another site that was once served at this address.
   }
-  drafts.value = loaded;
 }
 
 async function store(topology: string): Promise<void> {
@@ -60,15 +67,20 @@ async function store(topology: string): Promise<void> {
   storageError.value = "";
 }
 
-export function setDraft(topology: string, draft: Draft | undefined) {
+function show(topology: string, draft: Draft | undefined) {
   const changed = new Map(drafts.value);
-  if (draft && (draft.text !== draft.base?.text || draft.file !== draft.base.file))
-    changed.set(topology, draft);
+  if (draft) changed.set(topology, draft);
   else changed.delete(topology);
   drafts.value = changed;
+}
+
+export function setDraft(topology: string, draft: Draft | undefined) {
+  const isEdited = draft && (draft.text !== draft.base?.text || draft.file !== draft.base.file);
+  const kept = isEdited ? draft : undefined;
+  show(topology, kept);
   // A burst of keys needs only one write.
   writing = writing
-    .then(() => (drafts.peek().get(topology) === changed.get(topology) ? store(topology) : undefined))
+    .then(() => (drafts.peek().get(topology) === kept ? store(topology) : undefined))
     .catch((error) => void (storageError.value = messageOf(error)));
 }
 
