@@ -97,3 +97,12 @@ def test_two_tabs_keep_the_text_of_both(tabs) -> None:
     first.once("dialog", lambda question: question.accept())
     button(first, "Discard the edits").click()
     expect(editor(second)).not_to_contain_text(NOTE)
+
+
+def test_a_logout_reaches_the_other_tabs(tabs) -> None:
+    first, second = tabs
+    type_line(second, NOTE)
+    first.on("dialog", lambda question: question.accept())
+    button(first, "Log out").click()
+    expect(second.get_by_label("Token")).to_be_visible()
+    assert "vswitchctl.draft" not in read_storage(second)

@@ -8,7 +8,7 @@ import { streamError } from "../state/events";
 import { networkMap } from "../state/inventory";
 import { REFRESH_INTERVAL_MS } from "../state/resource";
 import { href, navigate, route } from "../state/router";
-import { isTenant } from "../state/session";
+import { caller, isTenant } from "../state/session";
 import { summary } from "../state/summary";
 import { theme, toggleTheme } from "../state/theme";
 import { isMenuOpen } from "./sidebar";
@@ -63,8 +63,13 @@ function describeConnection(): [tone: string, text: string] {
   return ["ok", isTenant.value ? `● updated every ${REFRESH_INTERVAL_MS / 1000} seconds` : "● live"];
 }
 
+/** A logout also applies to the other tabs of the same person. */
+const logouts = new BroadcastChannel("vswitchctl.logout");
+logouts.onmessage = ({ data: name }) => name === caller.value?.name && removeDrafts().then(logOut);
+
 async function leave() {
   if (drafts.value.size && !confirm("Logging out deletes the edits that you have not applied.")) return;
+  logouts.postMessage(caller.value?.name);
   await removeDrafts();
   logOut();
 }
