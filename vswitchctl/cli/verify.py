@@ -8,8 +8,7 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
-from vswitchctl.cli.common.output import error_line, print_json, warning_line
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.output import error_line, print_json, progress, warning_line
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.runtime.plurals import counted
 

@@ -17,7 +17,7 @@ import pytest
 from tests.support.api.served_api import Served
 from tests.support.waiting import until
 from vswitchctl.cli.common import progress as module
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.output import progress
 
 
 class Terminal(io.StringIO):

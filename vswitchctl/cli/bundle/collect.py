@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from vswitchctl.cli.bundle.folder import Folder
 from vswitchctl.cli.bundle.sources import PROBE, Request, Source
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.output import progress
 from vswitchctl.diagnostics.doctor.bundle.redaction import redact_json
 from vswitchctl.errors import RetryableError, VswitchctlError
 from vswitchctl.model.views.events import EventKind

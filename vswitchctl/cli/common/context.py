@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.output import progress
 from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.differences import without_none

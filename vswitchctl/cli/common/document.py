@@ -11,8 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from vswitchctl.api_client.transport import YamlFile
-from vswitchctl.cli.common.output import print_findings
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.output import print_findings, progress
 from vswitchctl.cli.warning_text import finding_lines
 from vswitchctl.errors import Unreachable, UserError
 

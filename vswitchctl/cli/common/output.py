@@ -9,11 +9,11 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
-from vswitchctl.cli.common.progress import progress
+from vswitchctl.cli.common.progress import Step, show_progress
 from vswitchctl.cli.common.short_names import display_line
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.control_characters import escape_document, escape_line, escape_markup
@@ -98,6 +98,11 @@ def overwrite_line(text: str, old_width: int) -> int:
     sys.stderr.write(f"\r{line}" if text else f"\r{line}\r")
     sys.stderr.flush()
     return len(line)
+
+
+def progress(text: str) -> AbstractContextManager[Step]:
+    """Show a line on standard error during the block, which may change its text but must print nothing."""
+    return show_progress(text, overwrite_line)
 
 
 def print_document(text: str, *, markup: bool = False) -> None:

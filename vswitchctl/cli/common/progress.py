@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -26,23 +26,20 @@ class Step:
 
 
 @contextmanager
-def progress(text: str) -> Iterator[Step]:
-    """Show a line on standard error during the block, which may change its text but must print nothing."""
+def show_progress(text: str, overwrite_line: Callable[[str, int], int]) -> Iterator[Step]:
     step = Step(text)
     with ExitStack() as stack:
         if sys.stderr.isatty() and _LINE.acquire(blocking=False):
             stack.callback(_LINE.release)
             ended = threading.Event()
-            thread = threading.Thread(target=_show, args=(step, ended), daemon=True)
+            thread = threading.Thread(target=_show, args=(step, ended, overwrite_line), daemon=True)
             thread.start()
             stack.callback(thread.join)
             stack.callback(ended.set)
         yield step
 
 
-def _show(step: Step, ended: threading.Event) -> None:
-    from vswitchctl.cli.common.output import overwrite_line  # That module imports this one.
-
+def _show(step: Step, ended: threading.Event, overwrite_line: Callable[[str, int], int]) -> None:
     width = 0
     while not ended.wait(INTERVAL):
         seconds = time.monotonic() - _STARTED

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from functools import partial
 
@@ -18,6 +17,7 @@ from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.views.health import LOST_NAT, Health
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.queries.nat import inner_address
 from vswitchctl.topology.queries.vm_references import named_endpoints, named_ends
 from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
@@ -78,7 +78,7 @@ def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
                 reason=f"the router forwards nothing to VM '{vm}', because that has neither a lease nor an "
                 "entry under 'addresses'",
                 remedy="if the VM does not use DHCP, run: "
-                f"vswitchctl vm address {stored.topology.name} {shlex.quote(vm)} ADDRESS",
+                f"vswitchctl vm address {stored.topology.name} {shell_word(vm)} ADDRESS",
                 concern=concerning("forward", vm),
             )
 

@@ -12,6 +12,7 @@ from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import CLUSTER_RECORD, REVOCATION, TOKENS, TOPOLOGY
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.views.tokens import StoredToken, TenantName, tenant_name
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -37,8 +38,8 @@ class AddTokenCommand(UserWrite):
         if any(row.name == token.name for row in tables[TOKENS].rows.values()):
             raise Conflict(
                 f"a token named '{token.name}' already exists",
-                f"to replace it, run 'vswitchctl token revoke {token.name}' first, even if it has expired. "
-                "For another user or program, choose another name",
+                f"to replace it, run 'vswitchctl token revoke {shell_word(token.name)}' first, even if it "
+                "has expired. For another user or program, choose another name",
             )
         row = {
             "id": token.id,
