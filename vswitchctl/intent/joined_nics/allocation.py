@@ -10,6 +10,7 @@ from functools import cached_property
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
+from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.errors import Conflict
 from vswitchctl.intent.joined_nics.address_quota import AddressQuota
 from vswitchctl.intent.joined_nics.names import NameRanks
@@ -395,4 +396,4 @@ def _list_slaac_addresses(mac: str, subnets: Iterable[str]) -> Iterator[str]:
     """Yield the addresses that a guest derives from its MAC address by default (RFC 4862 section 5.5.3)."""
     for subnet in map(ip_network, subnets):
         if subnet.version == 6 and subnet.prefixlen == 64:
-            yield f"{subnet[eui64(int(mac.replace(':', ''), 16))]}/64"
+            yield f"{subnet[eui64(mac_number(mac))]}/64"
