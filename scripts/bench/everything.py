@@ -4,7 +4,7 @@ A seed chooses the shape of the site, which has about 50 namespaces and runs on 
 the worst task first, and the last line of the output is JSON.
 
 CPU     The milliseconds of all processes: the command or client, the daemon, the switch and the databases.
-memory  The peak megabytes of the command or client plus those of the daemon, on the larger site.
+memory  The peak megabytes that the daemon and the command or client use together, on the larger site.
 growth  The CPU time on the larger site, divided by that on the usual one. `output` is the same for the bytes.
 
 A task is marked if it grows more than 1.2 times as much as both the site and its output, or if it needs more

@@ -1,4 +1,4 @@
-"""What the `everything` benchmark times, and what it leaves out and why.
+"""List the tasks of the `everything` benchmark, and give a reason for each exemption.
 
 The tasks name the objects of `seeded_site.py`, and the files that `everything.py` writes. If a command, a
 reading route or a method of the client is missing here, tests/unit/tooling/test_timed_tasks.py fails.
@@ -180,7 +180,7 @@ _REASONS = {
         *("db init", "db join", "db leave", "db upgrade", "host forget", "token invite"),
         *("pki init", "pki issue", "pki rotate", "pki show", "POST /hosts:announce"),
     ),
-    "It needs a second host, and its work is that of GET /hosts/{name}/maintenance.": (
+    "It needs a second host, and does the same work as GET /hosts/{name}/maintenance.": (
         "cluster maintenance",
     ),
     "It changes one row, after the work of GET /warnings.": ("warning accept", "warning withdraw"),

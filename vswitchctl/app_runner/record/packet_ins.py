@@ -18,7 +18,7 @@ MAX_PER_SENDER = 32
 MAX_MESSAGES = 10_000
 HEADER_BYTES = 128
 RATE_SAMPLE = 1000
-"""The rate is that of this many packet-ins, so that a short burst soon stops counting."""
+"""The rate is measured over this many packet-ins, so that a short burst soon stops counting."""
 
 
 @dataclass(slots=True)

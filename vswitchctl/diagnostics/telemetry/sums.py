@@ -129,7 +129,7 @@ class Sums(Watcher):
             intent = self._loop.snapshot().last_pass.intent
             own = {intent[name].tenant_ids.get(tenant.name) for name in filter(tenant.within, intent)}
             totals = [total for total in totals if total.tenant_id in own]
-        # The series of a new tenant replaces that of an earlier one, unless `started` tells them apart.
+        # If a metric lacks the label `started`, it shows only the newer of two tenants with one name.
         length = len(family.labels)
         return {(*total.labels, total.started)[:length]: total.value for total in totals}.items()
 

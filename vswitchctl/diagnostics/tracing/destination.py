@@ -1,4 +1,4 @@
-"""Find the endpoint for which a traced packet is meant, and the places where it counts as delivered."""
+"""Find the destination of a traced packet, and the places at which the packet counts as delivered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Continue a trace through the host of a router with `through_host`, where no flow decides.
+"""Continue a trace through the host of a `through_host` router, which forwards without our flows.
 
 The functions mirror `rules.py`. They can read only the routes and addresses of this host, so a trace through
 another exit host is handed over there unless it returns to a floating IP or a routed subnet.

@@ -36,7 +36,7 @@ def _write_numbers(rows: Rows) -> dict[str, int]:
 def _continues(current: Rows, backup: Rows) -> bool:
     """Return whether a database once had the contents of a backup.
 
-    A restore gives every row a new UUID, so no other database has those of the backup.
+    A restore gives every row a new UUID, so no other database shares a UUID with the backup.
     """
     last = last_write(backup)
     numbers = _write_numbers(current)
