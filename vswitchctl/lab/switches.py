@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pyroute2.iproute import IPRoute
 
-from vswitchctl.drivers.netlink import kernel
+from vswitchctl.drivers import ethtool
 from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
@@ -138,7 +138,7 @@ def _plug_port(port: str, switch: str) -> None:
             links.link("set", index=index, master=device_index(links, switch), state="up")
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
                 # Disable checksum offload, because a userspace datapath needs complete checksums.
-                kernel.set_tx_checksum(any_socket.fileno(), port, False)
+                ethtool.set_tx_checksum(any_socket.fileno(), port, False)
 
 
 def _unplug_ports(ports: Sequence[str]) -> None:

@@ -27,6 +27,7 @@ from pyroute2.netlink.rtnl import RTM_GETLINK
 from pyroute2.nftables.expressions import genex, verdict
 from pyroute2.nftables.main import NFTables
 
+from vswitchctl.drivers import ethtool
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.parse import parse_link
@@ -260,7 +261,7 @@ def _configure(host: LabHost, management_prefix: int) -> None:
                 links.route("replace", dst=to, gateway=via)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         # Disable checksum offload, because the Open vSwitch userspace datapath does not support it.
-        kernel.set_tx_checksum(any_socket.fileno(), host.device, False)
+        ethtool.set_tx_checksum(any_socket.fileno(), host.device, False)
 
 
 def _plug(host: LabHost) -> None:

@@ -17,6 +17,9 @@ INNER_ADDRESS: Final = "\0vswitchctl-sandbox"
 
 MAX_MESSAGE_BYTES: Final = 4096
 
+OTHERS_REMAIN: Final = b"others remain"
+"""The init process says this to a session that leaves, unless it was the last."""
+
 USE_THE_HOST: Final = "use the host's own daemon, which needs root"
 
 

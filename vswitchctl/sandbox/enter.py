@@ -20,10 +20,15 @@ from vswitchctl.drivers.single_user import ignore_user_changes
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.sandbox import DIRECTORY
 from vswitchctl.sandbox.files import SPARE_HOME
+from vswitchctl.sandbox.private_tmp import as_seen_inside
+from vswitchctl.sandbox.programs import PROGRAMS
 from vswitchctl.sandbox.session import Session
 
 _KEPT_SETTINGS: Final = ("TIME_SCALE", "LOG_LEVEL", "LOG_FORMAT", "FTP_HELPERS")
 """The other settings could lead to another daemon, or to its files."""
+
+_TERMINAL_SERVERS: Final = ("TMUX", "TMUX_PANE", "TMUX_TMPDIR", "STY", "SCREENDIR")
+"""These variables would lead tmux and screen to a server whose windows are outside the sandbox."""
 
 _FORWARDED: Final = (
     signal.SIGHUP,
@@ -43,7 +48,7 @@ def run(name: str, command: list[str]) -> int:
     with Session(name) as session:
         syscalls.setns(session.init, syscalls.CLONE_NEWUSER | syscalls.HOST_NAMESPACES)
         try:
-            os.chdir(directory)
+            os.chdir(as_seen_inside(directory))
         except OSError as error:
             raise UserError(
                 f"the sandbox cannot use the current directory {directory}: {error.strerror}",
@@ -53,6 +58,8 @@ def run(name: str, command: list[str]) -> int:
         _set_environment()
         _start_daemon()
         code = _run_child(command)
+    if session.kept_files:
+        sys.stderr.write(f"note: the files from the sandbox's /tmp are now in {session.kept_files}\n")
     return code if code >= 0 else _SIGNAL_EXIT - code
 
 
@@ -64,7 +71,9 @@ def _set_environment() -> None:
     os.environ[VARIABLE] = ""
     os.environ[f"{PREFIX}STATE_DIR"] = str(DIRECTORY / "state")
     os.environ[f"{PREFIX}LIBVIRT_URIS"] = "none"
-    os.environ["PATH"] = os.pathsep.join((*os.get_exec_path(), "/usr/sbin", "/sbin"))
+    for variable in _TERMINAL_SERVERS:
+        os.environ.pop(variable, None)
+    os.environ["PATH"] = os.pathsep.join((str(PROGRAMS), *os.get_exec_path(), "/usr/sbin", "/sbin"))
     os.environ["debian_chroot"] = "sandbox"  # noqa: SIM112 - The prompts of Debian and Ubuntu show it.
     if SPARE_HOME.exists():
         os.environ["HOME"] = str(SPARE_HOME)

@@ -12,6 +12,9 @@ from vswitchctl.runtime.sandbox import DIRECTORY
 SPARE_HOME: Final = DIRECTORY / "home"
 """This directory exists if the user cannot write to a home directory, which an app needs for its socket."""
 
+HOST_FILES: Final = Path("/run/host")
+"""The host's directories that the sandbox replaces are below this one."""
+
 _KEPT_IN_RUN: Final = ("user", "media")
 """These directories have files of the user."""
 
@@ -26,7 +29,18 @@ def mount_private_files() -> None:
     for directory in _HIDDEN:
         if Path(directory).is_dir():
             mount("tmpfs", directory, "tmpfs", "mode=755")
+    if Path("/dev/shm").is_dir():  # noqa: S108
+        mount("tmpfs", "/dev/shm", "tmpfs")  # noqa: S108
     _hide_app_sockets()
+    _hide_cluster_sockets()
+
+
+def keep_host_directory(directory: Path) -> Path:
+    """Return a path at which a directory stays visible after a mount has covered it."""
+    kept = HOST_FILES / directory.relative_to("/")
+    kept.mkdir(parents=True)
+    mount(str(directory), str(kept), flags=MS_BIND | MS_REC)
+    return kept
 
 
 def _replace_run() -> None:
@@ -56,3 +70,10 @@ def _hide_app_sockets() -> None:
         SPARE_HOME.mkdir()
     else:
         mount("tmpfs", str(directory), "tmpfs", "mode=700")
+
+
+def _hide_cluster_sockets() -> None:
+    """Protect the directory that Mininet's clean-up empties for its cluster edition (mininet/clean.py)."""
+    directory = os.path.expanduser("~/.ssh/mn")  # noqa: PTH111 - Path raises an error if there is no home.
+    if os.path.isdir(directory):  # noqa: PTH112
+        mount("tmpfs", directory, "tmpfs", "mode=700")

@@ -15,14 +15,16 @@ import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Lock, Thread
-from typing import Final
+from typing import Final, NoReturn
 
 from vswitchctl.drivers import syscalls
 from vswitchctl.runtime.file_limit import raise_file_limit
-from vswitchctl.runtime.sandbox import INNER_ADDRESS, MAX_MESSAGE_BYTES
+from vswitchctl.runtime.sandbox import INNER_ADDRESS, MAX_MESSAGE_BYTES, OTHERS_REMAIN
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.sandbox.files import mount_private_files
 from vswitchctl.sandbox.ports import HostPorts
+from vswitchctl.sandbox.private_tmp import PrivateTmp
+from vswitchctl.sandbox.programs import install_programs
 from vswitchctl.sandbox.requirements import explain_refusal
 
 # These numbers are from linux/sockios.h and linux/if.h.
@@ -58,14 +60,16 @@ def _create_namespaces() -> _Server:
     with socket.socket() as control:
         fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
     mount_private_files()
-    server = _Server(ports)
+    install_programs()
+    server = _Server(ports, PrivateTmp())
     os.write(writing_end, b"1")
     return server
 
 
 class _Server:
-    def __init__(self, ports: HostPorts) -> None:
+    def __init__(self, ports: HostPorts, tmp: PrivateTmp) -> None:
         self._ports = ports
+        self._tmp = tmp
         self._descriptors = [syscalls.pidfd_open(os.getpid()), os.open("/run", os.O_PATH)]
         self._sessions = 0
         self._lock = Lock()
@@ -82,6 +86,7 @@ class _Server:
                 continue
             with self._lock:
                 self._sessions += 1
+                self._tmp.link_host_files()
             Thread(target=self._serve_session, args=(connection,), daemon=True).start()
 
     def _serve_session(self, connection: socket.socket) -> None:
@@ -91,9 +96,17 @@ class _Server:
         with self._lock:
             self._sessions -= 1
             if not self._sessions:
-                os._exit(0)
+                self._end(connection)
         with connection, suppress(OSError):
-            connection.send(b"others remain")
+            connection.send(OTHERS_REMAIN)
+
+    def _end(self, last_session: socket.socket) -> NoReturn:
+        """Tell the last session where the files of /tmp remain, if there are any."""
+        try:
+            if kept := self._tmp.release():
+                last_session.send(os.fsencode(kept))
+        finally:
+            os._exit(0)
 
     def _accept_programs(self) -> None:
         while True:

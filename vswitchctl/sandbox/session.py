@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from vswitchctl.errors import Conflict, Unreachable, UserError
-from vswitchctl.runtime.sandbox import MAX_MESSAGE_BYTES, request_port
+from vswitchctl.runtime.sandbox import MAX_MESSAGE_BYTES, OTHERS_REMAIN, request_port
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.sandbox.requirements import PACKAGED_INIT, require_tun
@@ -40,6 +40,8 @@ class Session:
                 f"{name!r} cannot be the name of a sandbox", "use 1 to 64 letters, digits, '.', '_' or '-'"
             )
         self.name = name
+        self.kept_files = ""
+        """After the last session, this is the host's directory with what the lab has written to /tmp."""
         self._ports: dict[int, int] = {}
         # An abstract socket leaves no file. It has no permissions, so both ends check the other's user.
         self._address = f"\0vswitchctl-sandbox/{os.geteuid()}/{name}"
@@ -56,8 +58,9 @@ class Session:
         """Leave the sandbox. If that ends it, wait until its processes are gone."""
         with self._connection, suppress(ConnectionError):
             self._connection.shutdown(socket.SHUT_WR)
-            others_remain = self._connection.recv(MAX_MESSAGE_BYTES)
-            if not others_remain:
+            farewell = self._connection.recv(MAX_MESSAGE_BYTES)
+            if farewell != OTHERS_REMAIN:
+                self.kept_files = os.fsdecode(farewell)
                 ending = select.poll()
                 ending.register(self.init, select.POLLIN)
                 ending.poll(TIMEOUT * 1000)

@@ -11,7 +11,7 @@ import sys
 import time
 
 from scripts.bench.helpers.streams import INTERVAL, LINE, listener
-from vswitchctl.drivers.netlink.kernel import set_tx_checksum
+from vswitchctl.drivers.ethtool import set_tx_checksum
 
 
 def forwarded(address: str, port: int) -> socket.socket:

@@ -11,7 +11,7 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from vswitchctl.drivers.netlink.kernel import set_tx_checksum
+from vswitchctl.drivers.ethtool import set_tx_checksum
 
 INTERVAL = 0.2
 LINE = b"a line\n"

@@ -1,4 +1,4 @@
-"""System call wrappers for network namespaces, inotify, ethtool and TUN devices.
+"""System call wrappers for network namespaces, inotify and TUN devices.
 
 The functions raise OSError on failure.
 """
@@ -49,11 +49,8 @@ IN_CLOEXEC = os.O_CLOEXEC
 INOTIFY_EVENT = struct.Struct("iIII")
 """The header of an inotify event: watch descriptor, mask, cookie and the length of the name that follows."""
 
-# These ioctl numbers are defined in linux/sockios.h and linux/ethtool.h.
+# This ioctl number is defined in linux/sockios.h.
 SIOCGIFINDEX = 0x8933
-SIOCETHTOOL = 0x8946
-ETHTOOL_GTXCSUM = 0x16
-ETHTOOL_STXCSUM = 0x17
 
 # These ioctl numbers and flags are defined in linux/if_tun.h.
 TUNSETIFF = 0x400454CA
@@ -286,27 +283,6 @@ class Inotify:
 
     def close(self) -> None:
         os.close(self._descriptor)
-
-
-def _ethtool(descriptor: int, device: str, command: int, data: int) -> int:
-    """Run an ethtool command with a `struct ethtool_value`, and return the data of the reply."""
-    value = (ctypes.c_uint32 * 2)(command, data)
-    fcntl.ioctl(descriptor, SIOCETHTOOL, struct.pack("16sP", device.encode(), ctypes.addressof(value)))
-    reply_data = value[1]  # The kernel has written its reply into the structure.
-    return int(reply_data)
-
-
-def tx_checksum(descriptor: int, device: str) -> bool:
-    """Return whether a device has transmit checksum offload enabled.
-
-    `descriptor` must be a socket in the device's network namespace.
-    """
-    return bool(_ethtool(descriptor, device, ETHTOOL_GTXCSUM, 0))
-
-
-def set_tx_checksum(descriptor: int, device: str, on: bool) -> None:
-    """Turn transmit checksum offload on or off."""
-    _ethtool(descriptor, device, ETHTOOL_STXCSUM, int(on))
 
 
 def create_tun(device: str, user: int | None) -> None:

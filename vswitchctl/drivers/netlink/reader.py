@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from pyroute2.netlink import rtnl
 
+from vswitchctl.drivers import ethtool
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.bridge_guard import PLUGGED
 from vswitchctl.drivers.netlink.channel import Channel
@@ -154,7 +155,7 @@ def _read_link(channel: Channel, index: int) -> Link | None:
 
 def _tx_checksum(channel: Channel, link: Link) -> bool:
     try:
-        return kernel.tx_checksum(channel.fileno(), link.name)
+        return ethtool.tx_checksum(channel.fileno(), link.name)
     except OSError:  # The device was just deleted. The driver will receive an event for the deletion.
         return True
 

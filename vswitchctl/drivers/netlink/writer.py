@@ -17,6 +17,7 @@ from functools import partial
 
 from pyroute2.netlink import rtnl
 
+from vswitchctl.drivers import ethtool
 from vswitchctl.drivers.netlink import host_addresses, kernel, message, tap_plugging, tuns, underlays
 from vswitchctl.drivers.netlink.addresses import set_addresses
 from vswitchctl.drivers.netlink.channel import Channel
@@ -384,7 +385,7 @@ class Writer(Work):
         if reused is None and end.tx_checksum:
             return  # A new veth interface already has the offload turned on.
         try:
-            kernel.set_tx_checksum(self.host.channels[end.namespace].fileno(), end.name, end.tx_checksum)
+            ethtool.set_tx_checksum(self.host.channels[end.namespace].fileno(), end.name, end.tx_checksum)
         except OSError as error:
             self.fail(
                 change, f"cannot set the transmit checksum offload of device '{end.name}': {error.strerror}"

@@ -1,0 +1,53 @@
+"""Supply the programs with which Mininet and the commands of a handout run unedited in a sandbox."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from vswitchctl.drivers.syscalls import mount
+from vswitchctl.sandbox.files import keep_host_directory
+
+PROGRAMS: Final = Path("/usr/local/sbin")
+"""This directory is first in root's PATH, even after the login shell of tmux has reset that variable."""
+
+_SCRIPTS: Final = Path(__file__).with_name("scripts")
+_SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+def install_programs() -> None:
+    """Cover the directory with one that has the scripts and the host's own programs."""
+    if not PROGRAMS.is_dir():
+        return
+    host_programs = keep_host_directory(PROGRAMS)
+    search_path = os.pathsep.join((*os.get_exec_path(), _SYSTEM_PATH))
+    search_path = search_path.replace(str(PROGRAMS), str(host_programs))
+    scripts = dict(_compose_scripts(search_path))
+    mount("tmpfs", str(PROGRAMS), "tmpfs", "mode=755")
+    for name, text in scripts.items():
+        (PROGRAMS / name).write_text(text)
+        (PROGRAMS / name).chmod(0o755)
+    for program in host_programs.iterdir():
+        if program.name not in scripts:
+            (PROGRAMS / program.name).symlink_to(program.readlink() if program.is_symlink() else program)
+
+
+def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and text of each script. It finds the program that it stands for in `$original`."""
+    for script in _SCRIPTS.iterdir():
+        variables = {
+            "original": shutil.which(script.name, path=search_path) or "",
+            "python": sys.executable,
+            "system_path": _SYSTEM_PATH,
+        }
+        settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
+        yield script.name, f"#!/bin/sh\n{settings}{script.read_text()}"
+    # Mininet's class Controller runs the reference controller, which Debian lacks. Both take 'ptcp:PORT'.
+    for name, substitute in (("controller", "ovs-testcontroller"), ("python", "python3")):
+        if shutil.which(substitute, path=search_path) and not shutil.which(name, path=_SYSTEM_PATH):
+            yield name, f'#!/bin/sh\nexec {substitute} "$@"\n'
