@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 import socket
 from collections.abc import Callable, Sequence
@@ -18,6 +19,12 @@ REPLY_TIMEOUT = scaled(30.0)
 """The timeout for a reply from ovs-vswitchd, in seconds.
 
 A reply can be slow if the main loop is busy or if many packets are traced at once.
+"""
+
+PER_TURN = 10
+"""A turn of the switch's main loop accepts this many connections, and runs this many commands of each.
+
+See unixctl_server_run and run_connection in lib/unixctl.c. With many ports, the turn itself costs most.
 """
 
 MAX_READ_BYTES = 1 << 16
@@ -83,14 +90,15 @@ class Unixctl:
             ) from error
 
     def many(self, commands: Sequence[Sequence[str]]) -> list[str | UserError]:
-        """Run several commands on one connection, and return the output or the error of each command.
+        """Run several commands, and return the output or the error of each command.
 
-        The commands are pipelined. Raises Unreachable if ovs-vswitchd does not reply.
+        More than `PER_TURN` commands run in any order. Raises Unreachable if ovs-vswitchd does not reply.
         """
+        connections = min(math.ceil(len(commands) / PER_TURN), PER_TURN)
         remote = f"unix:{self._socket()}"
         requests = [(command, list(arguments)) for command, *arguments in commands]
         try:
-            replies = call_many(remote, requests, self._timeout)
+            replies = call_many(remote, requests, self._timeout, connections)
         except CallFailed as error:
             raise self._unreachable(
                 f"cannot reach ovs-vswitchd (run directory {self.rundir}): {error}"

@@ -38,6 +38,7 @@ from vswitchctl.pipeline.tables import (
     PUNT,
     UNDERLAY,
 )
+from vswitchctl.runtime.memo import function_cache
 
 _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD.id, *OUTSIDE_TABLES})
 """These tables only report or record a packet, so they are not part of the packet's path."""
@@ -111,6 +112,7 @@ def uses_own_group(step: TraceStep) -> bool:
     return group is not None and int(group[1]) in OUR_GROUPS
 
 
+@function_cache(1024)
 def find_unknown_action(step: TraceStep) -> str:
     """Return an action after which the packet cannot be followed, such as NORMAL or group:1, or ''."""
     actions = step.actions[1:] if uses_own_group(step) else step.actions
@@ -433,22 +435,17 @@ def parse_trace(text: str) -> Traced:
     if flow is None:
         raise ValueError(f"the output does not contain a packet trace: {text[:200]!r}")
     port = re.search(r"in_port=(\d+)", flow)
-    reader = _TraceParser(int(port[1]) if port else 0)
-    lookups, _, _ = first_section.partition("\nFinal flow:")
-    for line in lookups.split("\n"):
-        reader.read_line(line)
+    _, _, after_flow = first_section.partition(flow)
+    lookups, _, _ = after_flow.partition("\nFinal flow:")
+    reader = _read_lookups(lookups, int(port[1]) if port else 0)
     final = text_after("Final flow: ", first_section) or "unchanged"
     forks = _complete_forks(reader.forks, later_sections, flow)
-    steps = [
-        step._replace(actions=tuple(actions))
-        for step, actions in zip(reader.steps, reader.actions, strict=True)
-    ]
     datapath_actions = text_after("Datapath actions: ", first_section) or ""
     mirror = _MIRROR.search(first_section)
     return Traced(
         flow=flow,
         final=flow if final == "unchanged" else final,
-        steps=tuple(steps),
+        steps=tuple(reader.steps),
         outputs=tuple(reader.outputs),
         forks=tuple(forks),
         commits=frozenset(int(zone) for zone in _COMMIT.findall(datapath_actions)),
@@ -457,6 +454,17 @@ def parse_trace(text: str) -> Traced:
         datapath_actions=datapath_actions,
         port_bits=_find_port_bits(text_after("Megaflow: ", first_section)),
     )
+
+
+@function_cache(512)
+def _read_lookups(text: str, in_port: int) -> _TraceParser:
+    """Return a parser that has read the text. It is shared, because many packets match the same flows."""
+    reader = _TraceParser(in_port)
+    for line in text.split("\n"):
+        reader.read_line(line)
+    for number, actions in enumerate(reader.actions):
+        reader.steps[number] = reader.steps[number]._replace(actions=tuple(actions))
+    return reader
 
 
 def _find_port_bits(megaflow: str | None) -> int:
@@ -484,8 +492,10 @@ def _complete_forks(points: list[_ForkPoint], sections: list[str], original_flow
 
 
 def text_after(word: str, text: str) -> str | None:
-    match = re.search(rf"^{word}(.*)$", text, re.MULTILINE)
-    return match[1] if match else None
+    """Return the rest of the first line that begins with `word`, or None."""
+    _, found, rest = f"\n{text}".partition(f"\n{word}")
+    line, _, _ = rest.partition("\n")
+    return line if found else None
 
 
 _ND_OPTIONS = frozenset({"nd_sll", "nd_tll"})

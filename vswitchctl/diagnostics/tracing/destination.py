@@ -20,6 +20,7 @@ from vswitchctl.diagnostics.tracing.nat_targets import VirtualTarget, find_trace
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
+from vswitchctl.model.document.node_index import interfaces_in
 from vswitchctl.model.document.nodes import LinuxBridge
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
@@ -91,8 +92,7 @@ def narrow_goal(
     if end:
         return Destination(frozenset({end})), end
     routed = any(step.table == ROUTE.id for step in walk.steps)
-    other_endpoints = source.topology.endpoints().keys() - {source.end}
-    next_hops = walk.reached.keys() & other_endpoints
+    next_hops = set(filter(source.topology.interface, walk.reached)) - {source.end}
     flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
     if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
         return Destination(frozenset(next_hops), is_next_hop=True), address
@@ -147,9 +147,7 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
     declaring = declaring_ends(topology, address)
     ends = [declaring.get(network) for network in (source.network, *other_networks_of_router(source))]
     if is_link_local(address):
-        on_link = (
-            end for end, interface in topology.endpoints().items() if interface.network == source.network
-        )
+        on_link = interfaces_in(topology, source.network)
         ends += [
             end for end in on_link if address_of(link_local_address(topology.endpoint_mac(end))) == address
         ]

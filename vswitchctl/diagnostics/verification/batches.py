@@ -11,7 +11,7 @@ from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.errors import UserError
 
 MAX_CONCURRENT_TRACES = 256
-"""At most this many packets are traced at the same time, on one connection to ovs-vswitchd."""
+"""At most this many packets are traced at the same time."""
 
 RESERVE_PER_TRACE = 64
 """A batch has one trace for this much of the remaining limit.

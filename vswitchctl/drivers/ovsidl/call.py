@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import time
 from collections.abc import Iterable
+from contextlib import ExitStack, closing
+from itertools import cycle
 from typing import Any
 
 import ovs.jsonrpc
@@ -34,24 +36,29 @@ def call(remote: str, method: str, params: list[Any], seconds: float) -> Any:
     return result
 
 
-def call_many(remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float) -> list[Any]:
-    """Send several JSON-RPC requests over a new connection, and return their results.
+def call_many(
+    remote: str, requests: Iterable[tuple[str, list[Any]]], seconds: float, connections: int = 1
+) -> list[Any]:
+    """Send several JSON-RPC requests over new connections, which take turns, and return their results.
 
     If the server rejects a request, the result of that request is a `CallRefused` object. Raises CallFailed
     if a reply does not arrive within the timeout.
     """
+    with ExitStack() as stack:
+        opened = [stack.enter_context(closing(_connect(remote))) for _ in range(connections)]
+        messages = (ovs.jsonrpc.Message.create_request(method, params) for method, params in requests)
+        assigned = list(zip(cycle(opened), messages))
+        # `send` returns an errno, or 0 on success.
+        if any(connection.send(request) for connection, request in assigned):
+            raise CallFailed("the server closed the connection")
+        return [_receive_reply(connection, request, seconds) for connection, request in assigned]
+
+
+def _connect(remote: str) -> Connection:
     error, stream = ovs.stream.Stream.open_block(ovs.stream.Stream.open(remote), CONNECT_TIMEOUT_MS)
     if error:
         raise CallFailed("the server does not accept connections")
-    connection = Connection(stream)
-    try:
-        messages = [ovs.jsonrpc.Message.create_request(method, params) for method, params in requests]
-        # `send` returns an errno, or 0 on success.
-        if any(connection.send(request) for request in messages):
-            raise CallFailed("the server closed the connection")
-        return [_receive_reply(connection, request, seconds) for request in messages]
-    finally:
-        connection.close()
+    return Connection(stream)
 
 
 def _receive_reply(connection: Connection, request: ovs.jsonrpc.Message, seconds: float) -> Any:
