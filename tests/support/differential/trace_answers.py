@@ -38,6 +38,7 @@ _SOURCE_PORTS = cycle(range(61000, 65000))
 
 _ATTEMPTS = 3
 _CHANGED_TRACES = 4
+_WAITS_FOR_TRAFFIC = "when real traffic"
 _NO_NEXT_HOP = ("has no route", "no declared endpoint", "is not currently connected")
 
 
@@ -101,13 +102,19 @@ def judge_traces(
     probed: Probed,
     tally: Tally,
 ) -> None:
+    """Judge each trace. If it says that real traffic will decide, send some and judge the next trace."""
     balanced = find_balanced(document, packets)
+    running = without_stopped_endpoint(document)
     for packet in packets:
         if packet in balanced and packet in probed.fates:
-            response, real = _trace_and_send(http, without_stopped_endpoint(document), protocol, packet)
+            response, real = _trace_and_send(http, running, protocol, packet)
         else:
             response = _trace(http, document, protocol, packet, next(_SOURCE_PORTS))
             real = probed
+        if _WAITS_FOR_TRAFFIC in response.json().get("sentence", ""):
+            tally.counts["traces that wait for real traffic"] += 1
+            send_once(running, protocol, packet, next(_SOURCE_PORTS))
+            response, real = _trace_and_send(http, running, protocol, packet)
         _judge_trace(response, document, protocol, packet, real, tally)
 
 
@@ -143,7 +150,6 @@ def _judge_trace(
     receivers = [fate.receiver for fate in real.fates.get(packet, ())]
     if _is_undecided(view):
         tally.leave_undecided("trace")
-        tally.counts["traces that wait for real traffic"] += "when real traffic" in view["sentence"]
         return
     if response.is_client_error:
         is_right = not receivers and any(text in view["detail"] for text in _NO_NEXT_HOP)
