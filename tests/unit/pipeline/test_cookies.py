@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from vswitchctl.errors import InternalError
@@ -19,9 +19,11 @@ def test_a_cookie_is_the_same_for_ever() -> None:
 
 
 @given(st.integers(0, 0xFFFF))
+@example(cookies.OUTSIDE_RULES["in", 4])
 def test_a_cookie_resolves_to_owner_and_rule(rule: int) -> None:
     owners = {cookies.cookie(OWNER): OWNER}
-    expected = 0 if rule in (cookies.BLOCKED_RULE, *cookies.DEFAULT_DENY_RULES.values()) else rule
+    reserved = (cookies.BLOCKED_RULE, *cookies.DEFAULT_DENY_RULES.values(), *cookies.OUTSIDE_RULES.values())
+    expected = 0 if rule in reserved else rule
     assert cookies.resolve(cookies.cookie(OWNER, rule), owners) == (OWNER, expected)
     assert cookies.resolve(cookies.cookie(Owner("other", "nodes/a"), rule), owners) is None
 
