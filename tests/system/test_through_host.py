@@ -369,6 +369,13 @@ def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
                 "the drop is reported",
             )
             assert "drops new connections to router red" in exit_faults(stack)[0]["reason"]
+            run("iptables", "-P", "FORWARD", "ACCEPT")
+            with stack.http() as http:
+                request = {"source": "outside", "to": HOST4, "protocol": "tcp", "port": 8080}
+                view = http.post("/trace", json=request).json()
+                assert view["forth"]["verdict"] == "unknown", view["sentence"]
+                assert ask(PROVIDER, HOST4, 8080).startswith("web1")
+                until(lambda: http.post("/trace", json=request).json()["delivered"], "the trace succeeds")
     finally:
         run("sh", "-c", "iptables -P FORWARD ACCEPT; iptables -F FORWARD; ip6tables -F FORWARD")
 

@@ -67,10 +67,11 @@ def test_an_isolated_network_ends_at_the_host(forward, to, is_dropped):
     assert bool(adoption.HOOKS.receive(hosts, request)) == is_dropped
 
 
-@pytest.mark.parametrize(("source", "is_dropped"), [(OUTSIDE, True), (HOST, False)])
-def test_the_firewall_of_the_host_stops_a_forward(source, is_dropped):
+@pytest.mark.parametrize(("source", "verdict"), [(OUTSIDE, "unknown"), (HOST, None)])
+def test_a_remembered_drop_of_the_firewall_leaves_a_forward_undecided(source, verdict):
     stored = completed(adopt_network().text.replace("  edge:\n", FORWARD))
     (exit_,) = find_exits(stored.topology)
     fault = SimpleNamespace(name=exit_.device, condition=DROPS_INBOUND, reason="it drops", remedy="Open it.")
     arguments = send(stored, exit_.uplink, source, str(exit_.transits[0].router), [fault])
-    assert bool(through_host.HOOKS.admit(*arguments)) == is_dropped
+    objection = through_host.HOOKS.admit(*arguments)
+    assert (objection and objection.verdict) == verdict

@@ -64,6 +64,8 @@ class Leg:
     conditions: tuple[str, ...] = ()
     named_sender: Sender | None = None
     """The interface that was named as the sender, if a route has chosen another one."""
+    if_admitted: Walk | None = None
+    """The path on which the flows would deliver a packet that its host does not let in."""
 
     @property
     def verdict(self) -> Verdict:

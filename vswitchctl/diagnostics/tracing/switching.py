@@ -62,7 +62,7 @@ class Switching:
         if sent.title:
             return leg
         if leg.arrives and (refusal := find_refusal_at_entry(self._hosts, sent)):
-            return Leg(sent, Decision(*refusal, decided=None))
+            return Leg(sent, Decision(*refusal, decided=None), if_admitted=leg.walk)
         return replace(leg, objection=find_objection(self._hosts, leg))
 
     def _follow_other_route(self, sent: Sending) -> Generator[Command, str, Leg]:

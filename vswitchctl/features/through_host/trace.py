@@ -91,12 +91,16 @@ def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
 
 
 def _check_firewall(hosts: Hosts, exit_: Exit, sender: AnyAddress) -> Objection | None:
-    """Object if this host's firewall drops the connections that it forwards. Its own are not among them."""
+    """Doubt a connection that this host forwards if its firewall has dropped the last one.
+
+    Only a real connection shows whether the firewall has changed since then.
+    """
     for fault in hosts.faults.of(hosts.names.host).all:
         if fault.name == exit_.device and fault.condition == DROPS_INBOUND:
             with RouteLookup() as lookup:
                 if not lookup.devices_with(sender):
-                    return Objection("dropped", f"{fault.reason}. {fault.remedy}")
+                    sentence = "the host's firewall has dropped the last connection, and may drop this one"
+                    return Objection("unknown", f"{sentence}. {fault.remedy}")
     return None
 
 
