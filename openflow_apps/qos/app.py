@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
+from operator import attrgetter
 
 from openflow_apps.lan.link_local import STANDBY_SENDERS
 from openflow_apps.qos import outside_counts, packet_in_shares, storm_control
@@ -18,7 +19,7 @@ from openflow_apps.switching.learning import NEIGHBOUR_MESSAGES
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import PACKETS_TO, RATE_TO, Meter, meter_id
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import Inside, Limit, PortLimits, Switch, SwitchPort
+from vswitchctl.model.switch import PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import Action, resubmit, set_field, set_queue
 from vswitchctl.pipeline.app import BuiltFromParts, Part, Parts
@@ -53,6 +54,7 @@ from vswitchctl.pipeline.tables import (
     UNKNOWN_STORM,
     Table,
 )
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.memo import function_cache
 
 # The flow priorities in the QoS tables.
@@ -88,7 +90,7 @@ def _limit_template(
     port_field = IN_PORT if table in (QOS_FROM, QOS_FROM_PACKETS) else OUT_PORT
     match: Match = {port_field: Var("port")}
     meter = Var("meter") if metered else None
-    if counted and table is QOS_TO:
+    if counted and port_field is OUT_PORT:
         return Template(table, LIMITED + 1, {**match, **_UNICAST}, [resubmit(OUTSIDE_TO)], goto, meter=meter)
     return Template(table, LIMITED, match, _outbound_actions(queued, counted), goto, meter=meter)
 
@@ -146,7 +148,7 @@ class _PortFlowBuilder:
         # `limits_groups` is true if the port has a limit for broadcast or multicast.
         after_limits = STORM if limits.limits_groups else NEXT
         # The first limit applies in table qos_from. A second limit needs table qos_from_packets.
-        first_slot, second_slot = _used_slots(limits.rate_from, RATE_FROM, limits.packets_from, PACKETS_FROM)
+        first_slot, second_slot = _outbound_slots(limits)
         next_table = after_limits if second_slot is None else QOS_FROM_PACKETS
         metered = first_slot is not None
         queued = limits.queue > 0
@@ -165,27 +167,27 @@ class _PortFlowBuilder:
     def inbound_flows(self) -> Iterator[Flow]:
         """Yield the flows that limit the port's inbound traffic."""
         limits = self._limits
-        first_slot, second_slot = _used_slots(limits.rate_to, RATE_TO, limits.packets_to, PACKETS_TO)
-        if first_slot is not None:
-            yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
-            next_table = NEXT if second_slot is None else QOS_TO_PACKETS
-            for counted in {False, self._counted}:
-                yield self._build_flow(_limit_template(QOS_TO, next_table, True, counted=counted), first_slot)
-        if second_slot is not None:
-            yield self._build_flow(_limit_template(QOS_TO_PACKETS, NEXT, metered=True), second_slot)
+        if not limits.limits_to:
+            return
+        yield _DROP_FLOOD_TO_SENDER(self._cookie, port=self._port)
+        table = QOS_TO
+        if limits.rate_to and limits.packets_to:
+            table = QOS_TO_PACKETS
+            yield self._build_flow(_limit_template(QOS_TO, table, metered=True), RATE_TO)
+        for counted in {False, self._counted}:  # Only what has passed the last limit is counted.
+            template = _limit_template(table, NEXT, metered=True, counted=counted)
+            yield self._build_flow(template, PACKETS_TO if limits.packets_to else RATE_TO)
 
 
-def _used_slots(
-    rate: Limit | None, rate_slot: int, packets: Limit | None, packets_slot: int
-) -> tuple[int | None, int | None]:
-    """Return the meter indexes of a port's rate limits, in the order in which the limits apply.
+def _outbound_slots(limits: PortLimits) -> tuple[int | None, int | None]:
+    """Return the meter indexes of a port's outbound limits, in the order in which the limits apply.
 
     The result always has two items. It is padded with None if the port has fewer than two limits.
     """
-    slot_for_packets = None if packets is None else packets_slot
-    if rate is None:
+    slot_for_packets = None if limits.packets_from is None else PACKETS_FROM
+    if limits.rate_from is None:
         return slot_for_packets, None
-    return rate_slot, slot_for_packets
+    return RATE_FROM, slot_for_packets
 
 
 @dataclass(frozen=True)
@@ -209,18 +211,19 @@ class Qos(BuiltFromParts):
     def parts(self, switch: Switch) -> Iterator[Part | Parts]:
         """Split the QoS flows into separately cached sets, so that unchanged ports are not recompiled."""
         limits = [port.limits for port in switch.ports if port.limits is not None]
-        inside: Inside | None = switch.features.get("inside")
-        counted = False
+        inside = switch.features.get("inside")
         for port in switch.ports:
-            versions = inside.versions.get(port.interface.network, ()) if inside and port.interface else ()
+            versions = outside_counts.counted_versions(switch, port)
             if versions:
-                counted = True
                 yield Part(("outside", port.ofport), (port, versions), outside_counts.counting_flows)
             if port.limits is not None:
                 yield Part(port.ofport, (port, port.limits, bool(versions)), _port_flows)
-        if inside and counted:
-            yield Part("inside", (switch.owner, inside.subnets), outside_counts.inside_flows)
-        yield Part("defaults", (cookie(switch.owner), bool(switch.networks), limits, counted), _default_flows)
+        if inside:
+            for tenant, networks in group_by(switch.networks, attrgetter("tenant")).items():
+                scope = switch.owner, networks, inside.subnets[tenant]
+                yield Part(("inside", tenant), scope, outside_counts.inside_flows)
+        defaults = cookie(switch.owner), bool(switch.networks), limits, bool(inside)
+        yield Part("defaults", defaults, _default_flows)
         if any(limit is not None and limit.limits_to for limit in limits):
             for network in switch.networks:
                 if network.gateway is not None:
@@ -233,6 +236,8 @@ class Qos(BuiltFromParts):
         for port in switch.ports:
             if port.limits is not None:
                 yield from _port_meters(port.limits)
+        counted = (port for port in switch.ports if outside_counts.counted_versions(switch, port))
+        yield from filter(None, set(map(outside_counts.counting_meter, counted)))
         yield from packet_in_shares.share_meters(switch)
 
 
@@ -242,8 +247,8 @@ def _default_flows(
     if has_networks:
         yield flow(QOS_FROM, DEFAULT, {}, _outbound_actions(False, counted), NEXT, cookie=flow_cookie)
         yield flow(QOS_TO, DEFAULT, {}, goto=NEXT, cookie=flow_cookie)
-    if counted:
-        yield flow(QOS_TO, DEFAULT + 1, _UNICAST, [resubmit(OUTSIDE_TO)], NEXT, cookie=flow_cookie)
+        if counted:
+            yield flow(QOS_TO, DEFAULT + 1, _UNICAST, [resubmit(OUTSIDE_TO)], NEXT, cookie=flow_cookie)
     yield from storm_control.default_flows(flow_cookie, limits)
 
 

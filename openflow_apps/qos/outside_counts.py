@@ -1,43 +1,76 @@
-"""Count each endpoint's traffic with the outside, in two tables whose flows have no actions."""
+"""Count each endpoint's traffic with the outside, in two tables whose flows do not forward."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 
+from openflow_apps.acl.rules import FAMILIES
 from vswitchctl.model.flow import Flow
+from vswitchctl.model.meter import Meter, counter_id
 from vswitchctl.model.state.owner import Owner
-from vswitchctl.model.switch import SwitchPort
-from vswitchctl.pipeline import fields as f
+from vswitchctl.model.switch import Switch, SwitchNetwork, SwitchPort
+from vswitchctl.pipeline import meters
+from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
-from vswitchctl.pipeline.encode import Match, Template, Var, flow
-from vswitchctl.pipeline.registers import OUT_PORT
+from vswitchctl.pipeline.encode import Match, Template, flow
+from vswitchctl.pipeline.fields import CONJ_ID, ETH_TYPE, IN_PORT, IPV4_DST, IPV4_SRC, IPV6_DST, IPV6_SRC
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import OUTSIDE_FROM, OUTSIDE_TO
 
 INSIDE = 110
 OUTSIDE = 100
+METERED = 101
+"""A flow of the same priority would inherit the counters of this one, which include a limit's drops."""
 
-_IP = {4: f.ETH_TYPE_IPV4, 6: f.ETH_TYPE_IPV6}
-_PEERS = {
-    4: {OUTSIDE_FROM: f.IPV4_DST, OUTSIDE_TO: f.IPV4_SRC},
-    6: {OUTSIDE_FROM: f.IPV6_DST, OUTSIDE_TO: f.IPV6_SRC},
-}
-_COUNT = {
-    "out": Template(OUTSIDE_FROM, OUTSIDE, {f.IN_PORT: Var("port"), f.ETH_TYPE: Var("ip")}),
-    "in": Template(OUTSIDE_TO, OUTSIDE, {OUT_PORT: Var("port"), f.ETH_TYPE: Var("ip")}),
-}
+_NO_LIMIT = meters.packets(10**9, 10**9)
+
+_PEERS = {OUTSIDE_FROM: {4: IPV4_DST, 6: IPV6_DST}, OUTSIDE_TO: {4: IPV4_SRC, 6: IPV6_SRC}}
 
 
-def inside_flows(owner: Owner, subnets: tuple[str, ...]) -> Iterator[Flow]:
-    for subnet in map(ip_network, subnets):
-        prefix = int(subnet.network_address), int(subnet.netmask)
-        for table, peer in _PEERS[subnet.version].items():
-            match: Match = {f.ETH_TYPE: _IP[subnet.version], peer: prefix}
-            yield flow(table, INSIDE, match, cookie=cookie(owner))
+def inside_flows(owner: Owner, networks: list[SwitchNetwork], subnets: Iterable[str]) -> Iterator[Flow]:
+    """Keep the traffic between the networks of one tenant and its inside subnets from being counted.
+
+    Tenants can have the same subnet, so each has its own priority and conjunctive match (ovs-fields(7)).
+    """
+    number = networks[0].tag
+    priority = INSIDE + number
+    own = cookie(owner)
+    for table, peers in _PEERS.items():
+        yield flow(table, priority, {CONJ_ID: number}, cookie=own)
+        for network in networks:
+            yield flow(table, priority, {NETWORK: network.tag}, [conjunction(number, 1, 2)], cookie=own)
+        for subnet in map(ip_network, subnets):
+            prefix = int(subnet.network_address), int(subnet.netmask)
+            match: Match = {ETH_TYPE: FAMILIES[subnet.version], peers[subnet.version]: prefix}
+            yield flow(table, priority, match, [conjunction(number, 2, 2)], cookie=own)
 
 
-def counting_flows(port: SwitchPort, versions: tuple[int, ...]) -> Iterator[Flow]:
-    for direction, template in _COUNT.items():
-        for version in versions:
-            rule = OUTSIDE_RULES[direction, version]
-            yield template(cookie(port.owner, rule), port=port.ofport, ip=_IP[version])
+def counted_versions(switch: Switch, port: SwitchPort) -> Iterable[int]:
+    inside = switch.features.get("inside")
+    return inside.versions.get(port.interface.network, ()) if inside and port.interface else ()
+
+
+def counting_meter(port: SwitchPort) -> Meter | None:
+    """Return the meter that counts in place of the inbound flows, if the port has an inbound limit.
+
+    Open vSwitch credits a packet to every flow of its path, even if a limit drops it. A meter counts in the
+    datapath, and so only what reaches it (dp_netdev_run_meter in lib/dpif-netdev.c).
+    """
+    if port.limits and port.limits.limits_to:
+        holder = port.limits.nic or port.limits
+        return Meter(counter_id(holder.number), _NO_LIMIT, holder.owner)
+    return None
+
+
+def counting_flows(port: SwitchPort, versions: Iterable[int]) -> Iterator[Flow]:
+    meter = counting_meter(port)
+    for version in versions:
+        ip: Match = {ETH_TYPE: FAMILIES[version]}
+        sent = Template(OUTSIDE_FROM, OUTSIDE, {IN_PORT: port.ofport, **ip})
+        yield sent(cookie(port.owner, OUTSIDE_RULES["out", version]))
+        received: Match = {OUT_PORT: port.ofport, **ip}
+        if meter:
+            yield Template(OUTSIDE_TO, METERED, received, meter=meter.id)(cookie(port.owner))
+        else:
+            yield Template(OUTSIDE_TO, OUTSIDE, received)(cookie(port.owner, OUTSIDE_RULES["in", version]))

@@ -25,6 +25,7 @@ increases the `receive` counter of its port. The label `direction` has the view 
 | `tenant` | It is empty for an object that has no tenant or several, such as a shared ACL. |
 | `node`, `interface` | The VM, namespace or uplink, and its interface. They are the same on every host. |
 | `started` | The Unix time at which the series began at zero on this host. |
+| `tenant_id` | An ID that is the same on all hosts, and that a later tenant of the same name does not have. |
 | `rule` | The position of a rule in its ACL. |
 | `rule_id` | A hash of the rule without its description, which stays the same when the rule moves. |"""
 

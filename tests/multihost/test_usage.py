@@ -159,7 +159,6 @@ class Site:
         self.apply()
 
     def remove_blue(self):
-        # The edit ends an interval, so the limit's drops need not be divided between inside and outside.
         self.transfer("shop", "far-blue")
         time.sleep(1)  # The switch updates the counters of flows twice a second.
         self.collect("shop", "stock", "far-blue")

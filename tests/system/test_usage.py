@@ -1,6 +1,8 @@
 """Check a limit's drops, the traffic with a LAN, and a tenant's view of the metrics with real packets."""
 
 import subprocess
+import sys
+import time
 
 import pytest
 
@@ -114,3 +116,80 @@ def test_traffic_is_not_counted_again_when_a_network_loses_an_ip_version(site, t
     run(*ping("-c1", "-s1000", "192.0.2.1"))
     until(lambda: outside() > 50 * 1042, "the last ping is counted")
     assert outside() == 51 * 1042
+
+
+def outside_bytes(site, direction):
+    return Scrape(site)("vswitchctl_interface_outside_bytes_total", node="slow", direction=direction)
+
+
+def reach_outside(address):
+    """Give the LAN an address, and wait until the endpoint reaches it."""
+    run("ip", "-n", "used-lan", "address", "add", f"{address}/32", "dev", "eth0")
+    run("ip", "-n", "slow", "route", "add", address, "dev", "eth0")
+    until(lambda: subprocess.run(ping("-c1", "-W1", address), check=False).returncode == 0, "it is reached")
+
+
+def settled(site, direction):
+    time.sleep(2)  # The switch updates the counters of flows twice a second, and a scrape reuses them.
+    return outside_bytes(site, direction)
+
+
+@pytest.mark.parametrize("is_routed", [False, True])
+def test_the_subnet_of_another_tenant_is_inside_only_behind_a_common_router(site, tmp_path, is_routed):
+    if is_routed:
+        text = TOPOLOGY.replace("10.2.0.0/24", "10.2.0.0/24, gateway: 10.2.0.1")
+        text = text.replace('"fd00:1::/64"]', '"fd00:1::/64"], gateway: 10.1.0.254')
+        text += "routers: {common: {tenant: red, connects: blue, networks: [web, other]}}"
+        (tmp_path / "used.yaml").write_text(text)
+        site.apply(tmp_path / "used.yaml")
+    reach_outside("10.2.0.77")
+    before = {direction: settled(site, direction) for direction in ("in", "out")}
+    for address in ("10.2.0.77", "10.1.0.1"):
+        run(*ping("-c50", "-i0.02", "-s1000", address))
+    for direction, earlier in before.items():
+        assert settled(site, direction) - earlier == (0 if is_routed else 50 * 1042)
+
+
+SEND = """
+import socket, sys, time
+sender = socket.socket(type=socket.SOCK_DGRAM)
+sender.bind((sys.argv[1], 0))
+for _ in range(int(sys.argv[2])):
+    sender.sendto(bytes(1000), ("10.1.0.9", 9))
+    time.sleep(float(sys.argv[3]))
+"""
+
+
+@pytest.mark.parametrize(
+    ("limit", "flooder"),
+    [
+        ("max_rate: {in: 800kbit}", "10.1.0.1"),
+        ("max_rate: {in: 3mbit}, max_pps: {in: 100pps}", "192.0.2.1"),
+    ],
+)
+def test_the_drops_of_an_inbound_limit_count_for_their_own_side(site, tmp_path, limit, flooder):
+    def send(source, count, pause):
+        """Return the bytes that arrive at the endpoint."""
+        read = "ip", "netns", "exec", "slow", "cat", "/sys/class/net/eth0/statistics/rx_bytes"
+        before = int(run(*read))
+        run("ip", "netns", "exec", "used-lan", sys.executable, "-c", SEND, source, str(count), str(pause))
+        time.sleep(0.5)  # The limit's bucket fills again.
+        return int(run(*read)) - before
+
+    (tmp_path / "used.yaml").write_text(TOPOLOGY.replace("max_pps: {out: 100pps}", limit))
+    site.apply(tmp_path / "used.yaml")
+    reach_outside("192.0.2.1")
+    before = settled(site, "in")
+    arrived = {
+        source: send(source, 1000, 0.001) if source == flooder else send(source, 100, 0.02)
+        for source in ("10.1.0.1", "192.0.2.1")
+    }
+    assert settled(site, "in") - before == pytest.approx(arrived["192.0.2.1"], rel=0.01)
+    assert Scrape(site)("vswitchctl_limit_dropped_bytes_total", node="slow", direction="in") > 300_000
+    assert {meter["direction"] for meter in site.json("meters") if meter["limits"] != "packet-ins"} == {"in"}
+    # The count continues when the limit is removed.
+    (tmp_path / "used.yaml").write_text(TOPOLOGY)
+    before += send("192.0.2.1", 20, 0.02) + arrived["192.0.2.1"]
+    site.apply(tmp_path / "used.yaml")
+    before += send("192.0.2.1", 20, 0.02)
+    assert settled(site, "in") == pytest.approx(before, rel=0.01)

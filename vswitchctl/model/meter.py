@@ -24,14 +24,17 @@ meters (DP_METER_NUM_MAX).
 SLOTS = 8
 """The number of meter IDs that are reserved for each interface or uplink."""
 
-INBOUND_SLOTS = RATE_TO, PACKETS_TO = 2, 3
-"""The offsets of the meters for the bits and the packets that a port receives."""
+INBOUND_SLOTS = RATE_TO, PACKETS_TO, COUNTER_SLOT = 2, 3, 7
+"""The offsets of the meters that limit the bits and the packets that a port receives, and of `COUNTERS`."""
 
 PACKET_IN_SLOT = 7
 """Meter IDs are allocated in blocks of eight. This offset is reserved for packet-in meters.
 
 Each tenant has one packet-in meter. The tenant's lowest VLAN tag selects the block.
 """
+
+COUNTERS = OURS[COUNTER_SLOT::SLOTS][4096:]
+"""No VLAN tag selects these IDs. Their meters drop nothing, and count what a port gets from the outside."""
 
 NUMBERS = range(len(OURS) // SLOTS)
 """Meter IDs are allocated in blocks of eight. This range holds the valid block numbers.
@@ -56,13 +59,18 @@ def meter_id(number: int, slot: int) -> int:
     return OURS.start + number * SLOTS + slot
 
 
+def counter_id(number: int) -> int:
+    """Return the ID of the counter for a block. Like the blocks, the counters are used from both ends."""
+    return COUNTERS[number if number < len(NUMBERS) // 2 else number - len(NUMBERS)]
+
+
 def is_ours(identifier: int) -> bool:
     return identifier in OURS
 
 
 def limits_packet_ins(identifier: int) -> bool:
     """Check whether the meter with this ID rate-limits a tenant's OpenFlow packet-in messages."""
-    return is_ours(identifier) and (identifier - OURS.start) % SLOTS == PACKET_IN_SLOT
+    return identifier in OURS[PACKET_IN_SLOT::SLOTS] and identifier not in COUNTERS
 
 
 def supported_meters(meters: MeterTable, highest_id: int) -> MeterTable:

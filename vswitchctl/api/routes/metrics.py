@@ -32,7 +32,7 @@ class ApiMetrics:
     """The metrics of the daemon and of the API."""
 
     def __init__(self, host: Host) -> None:
-        self.requests = Counter(REQUESTS.base, REQUESTS.help, REQUESTS.labels, registry=None)
+        self.requests = Counter(REQUESTS.name, REQUESTS.help, REQUESTS.labels, registry=None)
         self._host = host
 
     def collect(self, tenant: TenantName | None) -> Iterable[Metric]:

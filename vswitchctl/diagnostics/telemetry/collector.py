@@ -170,7 +170,7 @@ def _health_rows(views: Iterable[HealthView]) -> list[Row]:
 
 def _build_metric(family: Family, rows: Iterable[Row]) -> Metric:
     kind = CounterMetricFamily if family.kind == "counter" else GaugeMetricFamily
-    metric = kind(family.base, family.help, labels=family.labels)
+    metric = kind(family.name, family.help, labels=family.labels)
     for labels, value in rows:
         metric.add_metric(labels, value)
     return metric

@@ -57,7 +57,7 @@ class Instruments(Watcher):
                 self._transactions.labels(database, result)
 
     def _add_counter(self, family: Family) -> Counter:
-        return Counter(family.base, family.help, family.labels, registry=self._registry)
+        return Counter(family.name, family.help, family.labels, registry=self._registry)
 
     def _add_histogram(self, family: Family) -> Histogram:
         return Histogram(

@@ -24,10 +24,6 @@ class Family:
     labels: tuple[str, ...]
     help: str
 
-    @property
-    def base(self) -> str:
-        return self.name.removesuffix("_total")
-
 
 def _declare(name: str, labels: tuple[str, ...], description: str) -> Family:
     """Add a metric, whose type follows from the last word of its name."""
@@ -38,7 +34,7 @@ def _declare(name: str, labels: tuple[str, ...], description: str) -> Family:
 
 _PORT = ("topology", "tenant", "entity", "bridge", "port")
 _RULE = ("topology", "tenant", "acl", "rule_id", "direction", "action", "rule")
-_INTERFACE = ("topology", "tenant", "node", "interface", "network", "direction", "started")
+_INTERFACE = ("topology", "tenant", "node", "interface", "network", "direction", "started", "tenant_id")
 _TENANT = ("topology", "tenant")
 _ROUTER = ("topology", "tenant", "router")
 _BRIDGE = ("topology", "bridge")
@@ -153,7 +149,7 @@ INTERFACE_BYTES = _declare(
 OUTSIDE_BYTES = _declare(
     "vswitchctl_interface_outside_bytes_total",
     _INTERFACE,
-    "Number of those bytes of the interface whose peer is outside the subnets of the topology.",
+    "Number of those bytes of the interface whose peer is on the outside.",
 )
 LIMIT_PACKETS, LIMIT_BYTES = (
     _declare(

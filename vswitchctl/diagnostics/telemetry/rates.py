@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.telemetry.counts import Counts, since, top
 from vswitchctl.diagnostics.telemetry.feature_hooks import MetricsHooks
+from vswitchctl.drivers.openflow.counters import usage_counts
 from vswitchctl.errors import RetryableError, Unreachable
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts
@@ -18,62 +19,42 @@ from vswitchctl.model.views.top import TopBy, TopView
 from vswitchctl.pipeline.tables import OUTSIDE_TABLES
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.bridge_requests import ask_bridges
+from vswitchctl.runtime.differences import only_keys
 
 CACHE_INTERVAL = 1.0
 """The counters of a bridge are cached for this many seconds."""
 
 
 class CounterCache:
-    """A thread-safe cache of each bridge's most recent counters or read error."""
+    """A thread-safe cache of each bridge's most recent counters, or of its failure to reply."""
 
     def __init__(
         self, read: Callable[[str], BridgeCounts], clock: Callable[[], float] = time.monotonic
     ) -> None:
         self._read = read
         self._clock = clock
-        self._lock = threading.Lock()
-        self._bridge_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
-        self._last: dict[str, tuple[float, BridgeCounts | RetryableError]] = {}
+        self._lock = threading.RLock()
+        self._last: dict[str, tuple[float, BridgeCounts | None]] = {}
         self.reads = 0
 
-    def __call__(self, bridges: Iterable[str], not_before: float = 0.0) -> dict[str, BridgeCounts]:
+    def __call__(self, bridges: Collection[str], not_before: float = 0.0) -> dict[str, BridgeCounts]:
         """Return the counters of the given bridges, omitting the bridges that do not reply.
 
         Counters that were cached before the monotonic time `not_before` are read again.
         """
-        requested = tuple(bridges)
-        with self._lock:
-            for obsolete_bridge in self._last.keys() - set(requested):
-                self._last.pop(obsolete_bridge)
-                self._bridge_locks.pop(obsolete_bridge, None)
-            locks = {bridge: self._bridge_locks[bridge] for bridge in requested}
+        with self._lock:  # Concurrent callers share the result of one read.
+            oldest = max(not_before, self._clock() - CACHE_INTERVAL)
+            recent = {bridge for bridge, (read_at, _) in self._last.items() if read_at >= oldest}
+            due = [bridge for bridge in bridges if bridge not in recent]
+            self.reads += len(due)
+            self._last = only_keys(self._last, bridges) | ask_bridges(self._ask, due)
+            return {bridge: reply for bridge, (_, reply) in self._last.items() if reply is not None}
 
-        def ask(bridge: str) -> BridgeCounts | RetryableError:
-            with locks[bridge]:
-                return self._counts(bridge, not_before)
-
-        replies = ask_bridges(ask, locks)
-        return {bridge: reply for bridge, reply in replies.items() if isinstance(reply, BridgeCounts)}
-
-    def _counts(self, bridge: str, not_before: float) -> BridgeCounts | RetryableError:
-        """Return the cached counters of a bridge, or read them again if they are too old.
-
-        The caller must hold the bridge's lock, so that concurrent callers share the result of one read.
-        """
-        cached = self._last.get(bridge)
-        if cached is not None:
-            read_at, cached_result = cached
-            if read_at >= max(not_before, self._clock() - CACHE_INTERVAL):
-                return cached_result
-        with self._lock:
-            self.reads += 1
-        result: BridgeCounts | RetryableError
-        try:
-            result = self._read(bridge)
-        except RetryableError as error:
-            result = error
-        self._last[bridge] = self._clock(), result
-        return result
+    def _ask(self, bridge: str) -> tuple[float, BridgeCounts | None]:
+        reply = None
+        with suppress(RetryableError):
+            reply = self._read(bridge)
+        return self._clock(), reply
 
 
 class CounterService:
@@ -92,10 +73,9 @@ class CounterService:
 
         The result is empty if the Open vSwitch database is disconnected.
         """
-        last_pass = self._loop.snapshot().last_pass
         if not self._loop.ovs.connected:
             return {}
-        return self.cache(sorted(last_pass.desired.ovs.bridges), not_before)
+        return self.cache(self._loop.snapshot().last_pass.desired.ovs.bridges, not_before)
 
     def _read(self, bridge: str) -> BridgeCounts:
         openflow = self._loop.at(bridge).openflow
@@ -105,8 +85,7 @@ class CounterService:
         counts = openflow.counters(bridge, self._tables)
         if not self._loop.snapshot().last_pass.desired.meters.get(bridge):
             return counts
-        drops = {number: meter.dropped for number, meter in openflow.meter_counts(bridge).items()}
-        return replace(counts, rules={**counts.rules, **drops})
+        return replace(counts, rules={**counts.rules, **usage_counts(openflow.meter_counts(bridge))})
 
     def top(self, by: TopBy, window: float) -> tuple[TopView, ...]:
         """Measure traffic rates for `window` seconds, and return the busiest entries first.

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
-from vswitchctl.diagnostics.telemetry.counts import limits
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.meter import COUNTERS, INBOUND_SLOTS, SLOTS, limits_packet_ins
 from vswitchctl.model.state.counters import CounterKey
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
 from vswitchctl.reconcile.passes import Pass
@@ -49,7 +49,9 @@ def find_sources(done: Pass) -> dict[CounterKey, Source]:
                 sources[port.name] = Source("port", "", *identity)
             for (direction, _), rule in OUTSIDE_RULES.items():
                 sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
-    for meter, topology, end, direction in limits(done.desired.meter_owners):
-        if topology in done.intent:
-            sources[meter] = Source("limit", direction, *identify(topology, end))
+    for (bridge, meter), owner in done.desired.meter_owners.items():
+        if owner.topology in done.intent and not limits_packet_ins(meter):
+            identity = identify(owner.topology, split_entity(owner.entity).name)
+            direction = "in" if meter % SLOTS in INBOUND_SLOTS else "out"
+            sources[bridge, meter] = Source("outside" if meter in COUNTERS else "limit", direction, *identity)
     return sources

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -35,7 +34,6 @@ RETENTION = 3600.0
 """A series keeps its final value for this many seconds."""
 
 _Labels = tuple[str, ...]
-_Increases = list[tuple[Source, tuple[int, ...]]]
 
 
 @dataclass(slots=True)
@@ -92,7 +90,7 @@ class Sums(Watcher):
         elif any(self._queues):
             with self._lock:
                 self._sources |= self._find_sources(before)
-                self._add_traffic(self._take_final_counts())
+                self._take_final_counts()
                 self._save()
         if self._is_edited or pass_changes.flows:  # Replaced flows count from zero again.
             self._is_edited = False
@@ -107,17 +105,16 @@ class Sums(Watcher):
                 return
             current = self._find_sources(done)
             self._sources |= current
-            increases = self._take_final_counts()
+            self._take_final_counts()
             counts = {name: new for name, new in counts.items() if self._is_latest((name, 0), new.moment)}
             for bridge, reading in counts.items():
                 for number, values in reading.rules.items():
-                    increases += self._take((bridge, number), values, reading.moment)
+                    self._take((bridge, number), values, reading.moment)
             for port, number in ofports.items():
                 if port.bridge in counts and number in counts[port.bridge].ports:
                     reading = counts[port.bridge]
-                    increases += self._take(port.name, reading.ports[number], reading.moment)
+                    self._take(port.name, reading.ports[number], reading.moment)
             self._add_features(done, counts)
-            self._add_traffic(increases)
             self._sources = dict(current)
             self._save()
 
@@ -129,70 +126,53 @@ class Sums(Watcher):
             intent = self._loop.snapshot().last_pass.intent
             own = {intent[name].tenant_ids.get(tenant.name) for name in filter(tenant.within, intent)}
             totals = [total for total in totals if total.tenant_id in own]
-        # If a metric lacks the label `started`, it shows only the newer of two tenants with one name.
+        # If a metric lacks the label `tenant_id`, it shows only the newer of two tenants with one name.
         length = len(family.labels)
-        return {(*total.labels, total.started)[:length]: total.value for total in totals}.items()
+        return {(*one.labels, one.started, one.tenant_id)[:length]: one.value for one in totals}.items()
 
-    def _take_final_counts(self) -> _Increases:
+    def _take_final_counts(self) -> None:
         finals = []
         for queue in self._queues:
             while queue:
                 finals.append(queue.popleft())
-        increases: _Increases = []
         for key, values, moment, ends in sorted(finals, key=attrgetter("moment")):
-            increases += self._take(key, values, moment)
+            self._take(key, values, moment)
             if ends:
                 self._ledger.readings.pop(str(key), None)
-        return increases
 
     def _is_latest(self, key: CounterKey, moment: float) -> bool:
         """Note a reading, and check that no later one came first. The number 0 stands for a bridge."""
         self._taken_at[key] = max(moment, self._taken_at.get(key, 0))
         return self._taken_at[key] == moment
 
-    def _take(self, key: CounterKey, values: tuple[int, ...], moment: float) -> _Increases:
-        """Return the increase of an interface's counter."""
+    def _take(self, key: CounterKey, values: tuple[int, ...], moment: float) -> None:
+        """Add the increase of an interface's counter to its totals."""
         if key not in self._sources or not self._is_latest(key, moment):
-            return []
-        source = self._sources[key]
-        if source.kind == "port" and not any(values[:4]):  # The device may be gone.
-            return [(source, PortCounts())]
+            return
+        kind, direction, labels, owner = self._sources[key]
         readings = self._ledger.readings
         increase = counter_increase(readings.get(str(key)), values)
-        readings[str(key)] = values
-        return [(source, increase)]
-
-    def _add_traffic(self, increases: _Increases) -> None:
-        delivered = Counter[_Labels]()
-        dropped = Counter[_Labels]()
-        # The outside comes last, because it needs the two other kinds.
-        for (kind, direction, labels, owner), values in sorted(
-            increases, key=lambda item: item[0].kind == "outside"
-        ):
-            if kind == "port":
-                traffic = PortCounts(*values)
-                delivered[labels] += traffic.tx_bytes
-                self._grow(owner, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
-                self._grow(owner, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
-                for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):
-                    self._grow(owner, family, labels[:2], value)
-                self._grow(
-                    owner, families.TENANT_DROPS, (*labels[:2], kind), traffic.rx_dropped + traffic.tx_dropped
-                )
-                continue
-            packets, octets = values
+        if kind == "port" and not any(values[:4]):  # The device may be gone.
+            increase = ()
+        else:
+            readings[str(key)] = values
+        if kind == "port":
+            traffic = PortCounts(*increase)
+            self._grow(owner, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
+            self._grow(owner, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
+            for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):
+                self._grow(owner, family, labels[:2], value)
+            drops = traffic.rx_dropped + traffic.tx_dropped
+        else:
+            drops, octets = increase
             series = *labels, direction
-            if kind == "limit":
-                dropped[series] += octets
-                self._grow(owner, families.LIMIT_PACKETS, series, packets)
-                self._grow(owner, families.LIMIT_BYTES, series, octets)
-                if labels[1]:  # An uplink has no tenant.
-                    self._grow(owner, families.TENANT_DROPS, (*labels[:2], kind), packets)
-                continue
-            # A flow also counts what a meter then drops, so leave out the outside's share of the drops.
-            if direction == "in" and dropped[series]:
-                octets = octets * delivered[labels] // (delivered[labels] + dropped[series])
-            self._grow(owner, families.OUTSIDE_BYTES, series, octets)
+            if kind == "outside":
+                self._grow(owner, families.OUTSIDE_BYTES, series, octets)
+                return
+            self._grow(owner, families.LIMIT_PACKETS, series, drops)
+            self._grow(owner, families.LIMIT_BYTES, series, octets)
+        if labels[1]:  # An uplink has no tenant.
+            self._grow(owner, families.TENANT_DROPS, (*labels[:2], kind), drops)
 
     def _add_features(self, done: Pass, counts: Counts) -> None:
         earlier = self._ledger.bridges

@@ -5,7 +5,7 @@ Data from a switch is untrusted, so the parsers check every length before they u
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from struct import Struct
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from vswitchctl.drivers.openflow.meters import request_multipart
 from vswitchctl.drivers.openflow.observed import MalformedReplyError, record_heads, records
 from vswitchctl.drivers.openflow.wire import meter_stats_request, queue_stats_request
 from vswitchctl.errors import Unreachable
+from vswitchctl.model.meter import COUNTERS
 
 _METER = Struct(ofp.OFP_METER_STATS_PACK_STR)
 _QUEUE = Struct(ofp.OFP_QUEUE_STATS_PACK_STR)
@@ -67,6 +68,14 @@ def parse_meter_counts(bodies: Iterable[bytes]) -> dict[int, MeterCount]:
                 seconds=stats.duration_sec + stats.duration_nsec / 1e9,
             )
     return counts
+
+
+def usage_counts(meters: Mapping[int, MeterCount]) -> dict[int, tuple[int, int]]:
+    """Return the packets and bytes that have passed each counter, and that each limit has dropped."""
+    return {
+        number: (meter.packets, meter.octets) if number in COUNTERS else meter.dropped
+        for number, meter in meters.items()
+    }
 
 
 def parse_queue_counts(bodies: Iterable[bytes]) -> dict[tuple[int, int], QueueCount]:

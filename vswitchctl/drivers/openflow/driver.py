@@ -13,7 +13,13 @@ from typing import TypeVar
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT, Channel, Limits
 from vswitchctl.drivers.openflow.conntrack_flush import flush_connection
-from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount, read_meter_counts, read_queue_counts
+from vswitchctl.drivers.openflow.counters import (
+    MeterCount,
+    QueueCount,
+    read_meter_counts,
+    read_queue_counts,
+    usage_counts,
+)
 from vswitchctl.drivers.openflow.deleted_flows import Counts, DeletedFlowCounts, add_flows
 from vswitchctl.drivers.openflow.dump_portions import (
     add_table_counts,
@@ -411,7 +417,7 @@ class OpenFlowDriver:
         with self._channel(bridge) as channel:
             if present or remove:  # A change resets the counters of a meter.
                 meters = only_keys(read_meter_counts(channel, REPLY_TIMEOUT), {*present, *remove})
-                self._report_final_counts(bridge, {number: meter.dropped for number, meter in meters.items()})
+                self._report_final_counts(bridge, usage_counts(meters))
             return program_meters(channel, put, present, remove, REPLY_TIMEOUT)
 
     def meter_counts(self, bridge: str) -> dict[int, MeterCount]:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from vswitchctl.diagnostics.telemetry import metric_families
 from vswitchctl.diagnostics.telemetry.counts import Counts
@@ -44,44 +42,29 @@ Each kind has a range of rule numbers. The entries are (start of range, kind), w
 """
 
 
-class RouterCounts(NamedTuple):
-    """The counters of a router for one `kind` of NAT: 'source', 'floating', 'forward' or 'dropped'."""
-
-    topology: str
-    tenant: str
-    router: str
-    kind: str
-    packets: int
-    octets: int
-
-
-def sum_by_router(intent: Intent, counts: Counts) -> Iterator[RouterCounts]:
-    """Yield the counters of each NAT router for each kind of NAT, summed over all bridges."""
-    # Map (the router's cookie, kind) to (packets, bytes).
-    sums: dict[tuple[int, str], tuple[int, int]] = defaultdict(lambda: (0, 0))
-    for bridge_counts in counts.values():
-        for flow_cookie, (packets, byte_count) in bridge_counts.rules.items():
-            kind = next((kind for first, kind in _KINDS if rule_number(flow_cookie) >= first), None)
-            if kind is not None and rule_number(flow_cookie) not in (INSIDE_SOURCE_RULE, COLLISION_RULE):
-                key = without_rule(flow_cookie), kind
-                total_packets, total_bytes = sums[key]
-                sums[key] = total_packets + packets, total_bytes + byte_count
-    for name, stored in sorted(intent.items()):
+def _count_translations(intent: Intent, counts: Counts) -> Iterator[Increment]:
+    """Yield the hits of each rule of a NAT router, and a zero for each kind of NAT."""
+    routers = {}
+    hits = []
+    for name, stored in intent.items():
         for router, declared in stored.topology.routers.items():
             if declared.outside is not None:
-                flow_cookie = cookie(Owner(name, Section.ROUTERS.id(router)))
-                for _, kind in _KINDS:
-                    yield RouterCounts(name, declared.tenant, router, kind, *sums[flow_cookie, kind])
-
-
-def _count_translations(intent: Intent, counts: Counts) -> Iterator[Increment]:
-    for router in sum_by_router(intent, counts):
-        labels = router.topology, router.tenant, router.router
-        if router.kind == DROPPED:
-            yield metric_families.NAT_DROPS, labels, router.packets
-        else:
-            yield metric_families.NAT_PACKETS, (*labels, router.kind), router.packets
-            yield metric_families.NAT_BYTES, (*labels, router.kind), router.octets
+                own = cookie(Owner(name, Section.ROUTERS.id(router)))
+                routers[own] = name, declared.tenant, router
+                hits += [(own | first, (0, 0)) for first, _ in _KINDS]
+    for bridge_counts in counts.values():
+        hits += bridge_counts.rules.items()
+    for flow_cookie, (packets, octets) in hits:
+        labels = routers.get(without_rule(flow_cookie))
+        rule = rule_number(flow_cookie)
+        if labels is None or rule in (INSIDE_SOURCE_RULE, COLLISION_RULE):
+            continue
+        kind = next((kind for first, kind in _KINDS if rule >= first), None)
+        if kind == DROPPED:
+            yield metric_families.NAT_DROPS, labels, packets
+        elif kind is not None:
+            yield metric_families.NAT_PACKETS, (*labels, kind), packets
+            yield metric_families.NAT_BYTES, (*labels, kind), octets
 
 
 HOOKS = MetricsHooks(counted_tables=NAT_TABLES, count=_count_translations)

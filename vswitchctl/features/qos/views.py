@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.inventory.nouns import declared_fields
 from vswitchctl.drivers.openflow.counters import MeterCount, QueueCount
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.meter import OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
+from vswitchctl.model.meter import COUNTERS, OURS, SLOTS, MeterTable, MeterValue, is_ours, limits_packet_ins
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import PortQueue
 from vswitchctl.model.views.connections import (
@@ -66,12 +66,11 @@ def meter_views(
         if names.bridge(bridge).controller or not is_ours(identifier):  # A controller may use any ID.
             yield _build_meter_view(bridge, identifier, value, count, foreign=True)
             continue
+        if identifier in COUNTERS:  # It limits nothing, and the metrics show its count.
+            continue
         # Our meter IDs come in blocks of SLOTS. The block's number identifies a port, or for a limit on
         # packet-ins the tag of a network. The slot within a port's block says what the meter limits.
         number, slot = divmod(identifier - OURS.start, SLOTS)
-        entity = ""
-        direction = ""
-        limits = ""
         if limits_packet_ins(identifier):
             network = networks.get(number)
             tenant = stored.topology.networks[network].tenant if stored and network else ""
@@ -80,8 +79,7 @@ def meter_views(
             limits = "packet-ins"
         else:
             entity = entities.get(number, "")
-            if slot < len(METER_SLOT_KINDS):
-                direction, limits = METER_SLOT_KINDS[slot]
+            direction, limits = METER_SLOT_KINDS[slot]
         if entity and names.is_inherited(bridge, ("meter", identifier), EntityId(entity)):
             entity = ""
         yield _build_meter_view(

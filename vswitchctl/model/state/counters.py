@@ -51,7 +51,7 @@ class BridgeCounts:
     - `ports` maps each OpenFlow port number to the port's traffic counters.
     - `flows` maps each table ID to the number of flows in the table.
     - `rules` maps flow cookies to hit counters, for the tables that the caller requested. The metrics
-      add the drops of each meter under its ID, which is never a cookie of vswitchctl.
+      add the drops or the count of each meter under its ID, which is never a cookie of vswitchctl.
     - `moment` is the time at which the snapshot was begun, in seconds on the monotonic clock.
     """
 

@@ -18,13 +18,16 @@ TOTAL = (1000 - 600) + 90 + 8
 
 @pytest.mark.full  # It needs promtool.
 def test_a_month_is_added_up_over_hosts_and_series(tmp_path):
-    labels = 'tenant="red",direction="in"'
+    labels = 'tenant="red",tenant_id="first",direction="in"'
+    successor = labels.replace("first", "second")  # The tenant was deleted, and its name is used again.
     test = {"interval": "1d", "input_series": [], "promql_expr_test": []}
     for name in ("bytes", "outside_bytes"):
         for own, values in DAILY_VALUES.items():
             series = f'vswitchctl_interface_{name}_total{{{labels},node="db",{own}}}'
             test["input_series"].append({"series": series, "values": values})
-        expected = [{"labels": f"{{{labels}}}", "value": TOTAL}]
+        series = f'vswitchctl_interface_{name}_total{{{successor},node="db",started="4"}}'
+        test["input_series"].append({"series": series, "values": "_x30 7x9"})
+        expected = [{"labels": f"{{{labels}}}", "value": TOTAL}, {"labels": f"{{{successor}}}", "value": 7}]
         query = f"tenant:vswitchctl_{name}:30d + 0"
         test["promql_expr_test"].append({"expr": query, "eval_time": "35d", "exp_samples": expected})
     rules = [str(CONFIGURATION / "vswitchctl.usage.yml")]

@@ -15,6 +15,7 @@ from tests.support.simulation.compiled import allocated, compiled_with_ports
 from vswitchctl.diagnostics.telemetry import metric_families as families
 from vswitchctl.diagnostics.telemetry.sources import find_sources
 from vswitchctl.diagnostics.telemetry.sums import RETENTION, Sums
+from vswitchctl.model.meter import COUNTERS
 from vswitchctl.model.state.counters import BridgeCounts, FinalCount, FinalCounts, PortCounts
 from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.pipeline.cookies import DEFAULT_DENY_RULES, rules_of, without_rule
@@ -134,7 +135,8 @@ def test_drops_that_fall_alone_are_no_reset(host):
 
 
 def test_the_outside_counts_only_what_a_limit_has_delivered(host):
-    host.scrape({KEYS["outside", "in"][1]: (9, 900), KEYS["limit", "in"][1]: (6, 600)}, tx_bytes=300)
+    assert KEYS["outside", "in"][1] in COUNTERS
+    host.scrape({KEYS["outside", "in"][1]: (3, 300), KEYS["limit", "in"][1]: (6, 600)}, tx_bytes=500)
     assert host.values(families.OUTSIDE_BYTES, direction="in") == [300]
     assert host.values(families.LIMIT_BYTES, node="vm", direction="in") == [600]
     assert host.values(families.TENANT_DROPS, tenant="red", reason="limit") == [6]
@@ -198,6 +200,7 @@ def test_a_tenant_reads_nothing_of_others_or_of_its_predecessor(host, monkeypatc
     host.scrape(rx_bytes=507)
     assert host.values(families.INTERFACE_BYTES, TenantName("red"), direction="out") == [7]
     assert host.values(families.INTERFACE_BYTES, direction="out") == [500, 7]
+    assert host.values(families.INTERFACE_BYTES, direction="out", tenant_id="first") == [500]
     assert host.values(RED_SENT, tenant="red") == [7]
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from tests.support.samples.nat_pool import POOL
 from tests.support.simulation.compiled import allocated
 from vswitchctl.diagnostics.health.fault_detectors import Detection
+from vswitchctl.diagnostics.telemetry import metric_families as families
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.journal import Journal
@@ -14,7 +17,7 @@ from vswitchctl.features.nat.exhausted_ports import (
     ExhaustedRouter,
     report_exhaustion,
 )
-from vswitchctl.features.nat.metrics import sum_by_router
+from vswitchctl.features.nat.metrics import HOOKS
 from vswitchctl.model.document.nat import (
     COLLISION_RULE,
     EXHAUSTED_RULE,
@@ -44,8 +47,15 @@ def test_packets_count_for_the_kind_of_their_rule_on_all_bridges() -> None:
             cookie(EDGE, COLLISION_RULE): (99, 99),
         }
     )
-    found = {one.kind: one[-2:] for one in sum_by_router(INTENT, {"a": one, "b": one})}
-    assert found == {"floating": (2, 20), "forward": (10, 100), "source": (8, 80), "dropped": (10, 100)}
+    found = Counter()
+    for family, labels, value in HOOKS.count(INTENT, {"a": one, "b": one}):
+        found[family, *labels[2:]] += value
+    expected = {(families.NAT_DROPS, "edge"): 10}
+    for kind, packets in {"floating": 2, "forward": 10, "source": 8}.items():
+        expected[families.NAT_PACKETS, "edge", kind] = packets
+        expected[families.NAT_BYTES, "edge", kind] = 10 * packets
+    assert found == expected
+    assert {(family, *labels[2:]) for family, labels, _ in HOOKS.count(INTENT, {})} == set(expected)
 
 
 def test_exhausted_ports_are_an_event_when_they_begin() -> None:
