@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from scripts.runner.batches import Pool
-from scripts.runner.budget import earlier_failures, run_within_budget
+from scripts.runner.budget import earlier_failures, run_changed, run_within_budget
 from scripts.runner.changes import affected_units, still_passing
 from scripts.runner.full_tier import FullTier, this_week
 from scripts.runner.record import Record, default_directory
@@ -30,6 +30,7 @@ PASSED: Final = 0
 FAILED: Final = 1
 INCOMPLETE: Final = 3
 SECONDS_FOR_THE_END: Final = 5
+MINUTES_FOR_CHANGES: Final = 10
 REASON_LINE: Final = re.compile(
     r"^(?:E   |FAILED |ERROR |SKIPPED |left behind by |  (?:link|process|network \w+): ).*", re.M
 )
@@ -41,6 +42,7 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--smoke", action="store_true")
     parser.add_argument("--without-smoke", action="store_true")
     parser.add_argument("--budget", type=float, default=math.inf)
+    parser.add_argument("--changed", action="store_true")
     parser.add_argument("--resume", action="store_true")
     parser.add_argument("--only", action="append", default=[])
     parser.add_argument("--record", type=Path, default=default_directory())
@@ -48,7 +50,12 @@ def parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     exclusive.add_argument("--soak", action="store_true")
     exclusive.add_argument("--save-durations", action="store_true")
     parser.add_argument("--spent", type=float, default=0, help="the seconds that the installation has taken")
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    if options.changed and (options.resume or options.only or options.soak or options.tier != "ci"):
+        parser.error("--changed chooses the tests itself, so combine it only with --budget or --record")
+    if options.changed and options.budget == math.inf:
+        options.budget = MINUTES_FOR_CHANGES
+    return options
 
 
 def list_units(pool: Pool, selection: Sequence[str], meanwhile: Sequence[Unit]) -> list[Unit]:
@@ -110,8 +117,10 @@ def run(pool: Pool, units: Sequence[Unit], options: argparse.Namespace) -> int:
     tree = working_tree(pool.root)
     has_budget = options.budget != math.inf
     if not tree and (has_budget or options.resume):
-        sys.exit("test: --budget and --resume need a Git checkout, to see which files have changed.")
+        sys.exit("test: --changed, --budget and --resume need a Git checkout, to see what has changed.")
     identifier = tree_id(tree)
+    if options.changed:
+        return summarize(pool, set(run_changed(pool, units)), identifier, options.tier)
     required = required_units(units, options, pool.root)
     if options.tier == "full" and not (options.soak or options.only):
         required = without_repetitions(pool, required)
@@ -203,7 +212,7 @@ def main() -> int:
         save_durations(record, list_units(pool, ["--tier=full"], meanwhile=()))
         return PASSED
     linters = [unit for unit in SCRIPTS if unit.tier == "quick"]
-    if options.smoke or options.only or options.resume:
+    if options.smoke or options.changed or options.only or options.resume:
         linters = []
     selection = ["--tier=quick" if options.tier == "quick" else "--tier=full", *pytest_options]
     if options.smoke:  # The other files may import tools that are not installed.

@@ -33,6 +33,22 @@ def run_within_budget(pool: Pool, units: Sequence[Unit], tree: str) -> None:
     _say_what_was_left_out(pool, units, affected)
 
 
+def run_changed(pool: Pool, units: Sequence[Unit]) -> list[Unit]:
+    """Run the most telling tests of what has changed, and return the units that had to fit into the time.
+
+    The kernel datapath and the installed hosts are left to releases, because their preparation takes minutes.
+    """
+    light = [unit for unit in units if unit.tier != "quick" and unit.starts_quickly]
+    affected = [*earlier_failures(light, pool.record), *affected_units(light, pool.record, pool.root)]
+    affected = list(dict.fromkeys(affected))
+    if not affected:
+        print("No test with real packets concerns the changes, or all of them have passed since.")
+    chosen = _choose(pool, affected, pool.seconds_left())
+    pool.run(chosen)
+    _say_what_was_left_out(pool, affected, affected)
+    return chosen
+
+
 def earlier_failures(units: Iterable[Unit], record: Record) -> list[Unit]:
     return [unit for unit in units if unit.name in record.latest and not record.latest[unit.name].passed]
 

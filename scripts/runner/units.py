@@ -93,6 +93,11 @@ class Unit:
         return self.datapath == DEBIAN_KERNEL or self.path.startswith(("tests/bench/", "tests/installation/"))
 
     @property
+    def starts_quickly(self) -> bool:
+        is_prepared = self.is_script or self.path.startswith("tests/acceptance/")
+        return self.datapath == USERSPACE and not is_prepared and not self.is_for_releases
+
+    @property
     def group(self) -> tuple[str, str, str, bool]:
         """Return what the units of one process must have in common. Each folder has its own fixtures."""
         if self.is_script:

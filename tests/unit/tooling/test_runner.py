@@ -304,6 +304,20 @@ def test_a_budget_goes_to_the_ci_tier_failures_changes_and_then_the_rest(project
     assert "Left out: 2 units" in capsys.readouterr().out
 
 
+def test_the_option_changed_runs_only_the_tests_of_the_changed_areas_that_fit(project, capsys):
+    project.add("basic", tier="ci")
+    project.add("cluster")
+    project.add("nat")
+    project.add("nat_slow", seconds=5000)
+    project.commit()
+    assert project.run("--changed", seconds=100) == PASSED
+    assert "No test with real packets concerns the changes" in capsys.readouterr().out
+    project.write("src/nat/rules.py", "")
+    assert project.run("--changed", seconds=100) == PASSED
+    assert project.ran() == ["nat"]
+    assert "  tests/system/test_nat_slow.py" in capsys.readouterr().out
+
+
 def test_a_unit_that_outlasts_the_budget_is_stopped_without_a_result(project, monkeypatch):
     monkeypatch.setattr(Unit, "start_seconds", 0)
     project.add("endless", "time.sleep(1000)", tier="ci", seconds=0)
