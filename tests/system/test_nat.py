@@ -74,6 +74,12 @@ def test_tenants_with_the_same_addresses_share_the_way_out_and_in(translated: St
         f"{RED1}:eth0",
         f"{BLUE1}:eth0",
     ]
+    for option in ("--from", "--to"):
+        paths = translated.json("verify", "nat", option, RED1)["outside"]
+        assert {(one["endpoint"], one["incoming"]) for one in paths} == {
+            (f"{RED1}:eth0", False),
+            (f"{RED1}:eth0", True),
+        }
 
 
 def test_errors_about_translated_packets_reach_their_sender(translated: Stack) -> None:

@@ -397,8 +397,13 @@ class _TraceParser:
         # Ignore a `drop` line directly after a ct action, because the packet is not really dropped.
         if text == "drop" and executed and executed[-1].startswith("ct("):
             return
-        # Shorten the names of fields, for example from NXM_NX_REG1 to reg1.
-        executed.append(_FIELD.sub(lambda name: name[1].lower(), text))
+        executed.append(_shorten_fields(text))
+
+
+@function_cache(1024)
+def _shorten_fields(action: str) -> str:
+    """Shorten the names of fields, for example from NXM_NX_REG1 to reg1."""
+    return _FIELD.sub(lambda name: name[1].lower(), action)
 
 
 def step_of(bridge: str, rule: re.Match[str]) -> TraceStep:

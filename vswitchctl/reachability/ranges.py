@@ -36,7 +36,10 @@ class Ranges:
 
     @classmethod
     def union(cls, sets: Iterable[Ranges]) -> Ranges:
-        return cls.of(chain.from_iterable(some.pairs() for some in sets))
+        filled = [some for some in sets if some.edges]
+        if len(filled) == 1:
+            return filled[0]
+        return cls.of(chain.from_iterable(some.pairs() for some in filled))
 
     def pairs(self) -> Iterator[tuple[int, int]]:
         return zip(self.edges[::2], self.edges[1::2], strict=True)
@@ -66,6 +69,11 @@ class Ranges:
             return NOTHING
         if few == many:
             return self
+        # A set often lies within one range of the other, as a VM's address does within a route.
+        for inner, outer in ((self, other.edges), (other, self.edges)):
+            position = bisect_right(outer, inner.edges[0])
+            if position & 1 and inner.edges[-1] <= outer[position]:
+                return inner
         edges: list[int] = []
         # An even index is the start of a range, and an odd position lies inside a range.
         for index in range(bisect_right(few, many[0]) & ~1, bisect_left(few, many[-1]), 2):

@@ -415,8 +415,11 @@ class _Proof:
 
     def _select_nat_paths(self, sources: Sequence[str], targets: Sequence[str]) -> list[NatPath]:
         """Return the NAT paths to test for the given endpoints, at most `MAX_OUTSIDE_PATHS`."""
-        senders, receivers = set(sources), set(targets)
-        nat_paths = find_nat_paths(self._expectations)
+        everyone = len(self._expectations.endpoints)
+        # If only one side is selected, the paths of the other endpoints were not asked for.
+        senders = set(targets if len(sources) == everyone else sources)
+        receivers = set(sources if len(targets) == everyone else targets)
+        nat_paths = find_nat_paths(self._expectations, senders | receivers)
         self.outside = [path for path in nat_paths if path.end in (receivers if path.incoming else senders)]
         if len(self.outside) > MAX_OUTSIDE_PATHS:
             reason = (
