@@ -57,6 +57,7 @@ class ClusterOperations:
         self._host = host
         self._operations = operations
         self.moment = operations.moment
+        self.reapply = operations.reapply
         self._database = reporting
         self._lock = threading.Lock()
         self._affected: OrderedDict[str, _AffectedHosts] = OrderedDict()

@@ -72,6 +72,11 @@ class Operations(Watcher):
         """
         return self._loop.begun()
 
+    def reapply(self, topology: str) -> int:
+        """Have an unchanged topology applied again, and return the `moment` after which that happens."""
+        self._loop.undo_manual_changes(topology)
+        return self.moment()
+
     def begin(
         self,
         kind: Literal["apply", "rollback", "destroy"],

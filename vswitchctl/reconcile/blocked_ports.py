@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from vswitchctl.drivers.openflow import OpenFlowDriver
-from vswitchctl.drivers.openflow.port_config import unblock_ports
+from vswitchctl.drivers.openflow.port_config import read_blocked_ports, unblock_port
 from vswitchctl.errors import RetryableError
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs
@@ -25,29 +25,45 @@ class BlockedPorts:
     def suspect(self, bridge: str) -> None:
         self._checked.discard(bridge)
 
-    def repair(self, desired: DesiredState, ovs: ObservedOvs, flows: FlowPass) -> None:
-        """Unblock the ports of the suspected bridges, and record the repairs and the failures in `flows`."""
+    def repair(self, desired: DesiredState, ovs: ObservedOvs, flows: FlowPass) -> list[Change]:
+        """Unblock the ports of the suspected bridges, and return the repairs that would undo manual changes.
+
+        The other repairs and their failures are recorded in `flows`.
+        """
         bridges = flows.updated_bridges()
         self._checked.intersection_update(bridges)
+        kept = []
         for bridge in sorted(bridges - self._checked):
             self._checked.add(bridge)  # This comes first, so that a suspicion during the check is kept.
             try:
-                self._repair_bridge(bridge, desired, ovs, flows)
+                kept += self._repair_bridge(bridge, desired, ovs, flows)
             except RetryableError as error:
                 flows.record_failure(bridge, str(error))
                 self.suspect(bridge)
+        return kept
 
-    def _repair_bridge(self, bridge: str, desired: DesiredState, ovs: ObservedOvs, flows: FlowPass) -> None:
+    def _repair_bridge(
+        self, bridge: str, desired: DesiredState, ovs: ObservedOvs, flows: FlowPass
+    ) -> list[Change]:
         ports = desired.ovs.ports
         keys = {number: key for key, number in ovs.ofports.items() if key.bridge == bridge and key in ports}
-        unblocked = self._openflow.ask(bridge, partial(unblock_ports, numbers=keys))
-        for number, (settings, error) in unblocked.items():
-            key = keys[number]
+        kept = []
+        for port in self._openflow.ask(bridge, read_blocked_ports):
+            key = keys.get(port.number)
+            if key is None:
+                continue
             spec = ports[key]
-            reason = f"blocked with {settings}"
-            flows.pass_changes.changes.append(
-                Change(Kind.PORT, Action.CHANGE, key, spec.owner, desired=spec, observed=spec, reason=reason)
+            reason = f"blocked with {port.settings}"
+            change = Change(
+                Kind.PORT, Action.CHANGE, key, spec.owner, desired=spec, observed=spec, reason=reason
             )
+            if flows.manual.is_manual(change, desired):
+                kept.append(change)
+                self.suspect(bridge)
+                continue
+            error = self._openflow.ask(bridge, partial(unblock_port, port=port))
+            flows.pass_changes.changes.append(change)
             if error:
                 flows.failures[spec.owner] = f"port '{key.name}' stays {reason}: {error}"
                 self.suspect(bridge)
+        return kept

@@ -47,6 +47,10 @@ class WiringPlan:
         for spec in fields(self):
             yield from getattr(self, spec.name)
 
+    def without(self, is_omitted: Callable[[Change], bool]) -> WiringPlan:
+        steps = (getattr(self, spec.name) for spec in fields(self))
+        return WiringPlan(*([change for change in step if not is_omitted(change)] for step in steps))
+
 
 def plan_wiring(
     desired_netlink: NetlinkState, desired_ovs: OvsState, netlink: ObservedNetlink, ovs: ObservedOvs

@@ -100,15 +100,15 @@ def _find_device_drift(
     old_desired: DesiredState, new_desired: DesiredState, changes: Iterable[Change]
 ) -> Iterator[_Difference]:
     for change in changes:
-        before = _declared(old_desired, change.kind)
-        after = _declared(new_desired, change.kind)
+        before = declared_resources(old_desired, change.kind)
+        after = declared_resources(new_desired, change.kind)
         if before.get(change.key) == after.get(change.key):
             # If a port is removed and added again, only the last change is reported.
             resource = f"{change.kind} {change.name}"
             yield _Difference(change.owner, f"{resource}: {change.reason}", resource=resource)
 
 
-def _declared(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
+def declared_resources(desired: DesiredState, kind: Kind) -> Mapping[Any, object]:
     netlink = desired.netlink
     ovs = desired.ovs
     by_kind: dict[Kind, Mapping[Any, object]] = {

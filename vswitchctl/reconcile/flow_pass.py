@@ -9,12 +9,13 @@ and "held" while its topology fails to compile.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from itertools import chain
 from threading import Lock
+from typing import TypeVar
 
 from vswitchctl.drivers.openflow import ObservedFlows, OpenFlowDriver
 from vswitchctl.drivers.openflow.driver import SESSION_TIMEOUT
@@ -31,6 +32,7 @@ from vswitchctl.pipeline.tables import OUTSIDE_TABLES, PUNT, RULE_TABLES
 from vswitchctl.pipeline.zones import ZoneUse, zone_uses
 from vswitchctl.reconcile.diff import diff
 from vswitchctl.reconcile.flow_replica import FlowReplica
+from vswitchctl.reconcile.manual_changes import ManualChanges, Table
 from vswitchctl.reconcile.passes import PassChanges
 from vswitchctl.reconcile.protocol import Begin, Ovs
 from vswitchctl.reconcile.released_state import ReleasedState
@@ -47,6 +49,8 @@ Creating a bridge normally takes milliseconds. After a timeout, a later step of 
 and waits longer.
 """
 
+K = TypeVar("K", bound=Hashable)
+V = TypeVar("V")
 
 _COUNTED_TABLES = RULE_TABLES | OUTSIDE_TABLES
 
@@ -70,6 +74,7 @@ class FlowPass:
         zones: Zones,
         begin: Begin,
         on_step: Callable[[str], None] = lambda _: None,
+        manual: ManualChanges | None = None,
     ) -> None:
         """Prepare the flow updates of one reconcile pass.
 
@@ -77,6 +82,7 @@ class FlowPass:
         """
         self._on_step = on_step
         self.replica = replica
+        self.manual = manual or ManualChanges()
         self.pass_changes = PassChanges()
         self.failures: dict[Owner, str] = {}
         self.pending: dict[Owner, str] = {}
@@ -257,11 +263,27 @@ class FlowPass:
     def _learn_zone_users(self, bridge: str) -> None:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
+    def _keep_manual(self, bridge: str, noun: str, wanted: dict[K, V], observed: Mapping[K, V]) -> dict[K, V]:
+        """Return the flows, meters or groups to install. That is `wanted` itself without manual changes."""
+        if not self.manual.is_enabled:
+            return wanted
+        kept = self.manual.overlay(self._table(bridge, noun), wanted, observed)
+        return wanted if kept is None else kept
+
+    def _note_installed(self, bridge: str, flows: PartedTable) -> None:
+        if self.manual.is_enabled:
+            self.manual.note_installed(self._table(bridge, "flow"), flows.whole)
+
+    def _table(self, bridge: str, noun: str) -> Table:
+        session = self._openflow.ask(bridge, lambda channel: channel)
+        return Table(self._desired.ovs.bridges[bridge].owner, bridge, noun, session)
+
     def _update_flows(self, bridge: str) -> None:
         observed = self.replica.flows(bridge)
         target = self._desired.flows[bridge]
         settled = self.replica.settled(bridge)
         if settled is target:
+            self._note_installed(bridge, target)
             return
         if settled is not None:
             self._previous_flows[bridge] = settled, observed
@@ -273,6 +295,7 @@ class FlowPass:
             if self._update_changed_flows(bridge, target, baseline, observed):
                 self._handover.waiting.pop(bridge, None)
                 self.replica.settle(bridge, target)
+                self._note_installed(bridge, target)
                 return
             # Fetch the flows again, because the incremental update may have replaced the cache entry.
             observed = self.replica.flows(bridge)
@@ -284,11 +307,12 @@ class FlowPass:
         uses = zone_uses(whole)
         self._prepare_unused_zones(bridge, uses)
         desired = self._handover.closed(bridge, whole, uses)
-        # `closed` returns another object if it has blocked some flows until their zone is flushed.
-        has_blocked_flows = desired is not whole
-        if has_blocked_flows or observed.owned != whole:
+        desired = self._keep_manual(bridge, "flow", desired, observed.owned)
+        # Both return another object if some flows are blocked until a zone is flushed, or are kept.
+        has_other_flows = desired is not whole
+        if has_other_flows or observed.owned != whole:
             self._install_flows(bridge, desired, observed.owned, observed.foreign, whole=True)
-            if has_blocked_flows or self.replica.flows(bridge).owned != desired:
+            if has_other_flows or self.replica.flows(bridge).owned != desired:
                 return
         self.replica.settle_whole(bridge, target)
 
@@ -368,10 +392,19 @@ class FlowPass:
                 bridge, "the flows on the bridge differ from the flows that the daemon has just installed"
             )
 
+    def _wanted_meters(self, bridge: str) -> MeterTable:
+        observed = self.replica.meters(bridge)
+        supported = supported_meters(self._desired.meters.get(bridge, {}), observed.most)
+        return self._keep_manual(bridge, "meter", dict(supported), observed.owned)
+
+    def _wanted_groups(self, bridge: str) -> GroupTable:
+        desired = self._desired.groups.get(bridge, {})
+        return self._keep_manual(bridge, "group", dict(desired), self.replica.groups(bridge))
+
     def _update_meters(self, bridge: str) -> None:
         """Add and update the meters of a bridge. A meter must exist before a flow refers to it."""
         observed = self.replica.meters(bridge)
-        delta = diff(supported_meters(self._desired.meters.get(bridge, {}), observed.most), observed.owned)
+        delta = diff(self._wanted_meters(bridge), observed.owned)
         updates = delta.add | {meter_id: wanted for meter_id, (_, wanted) in delta.change.items()}
         if delta:
             self.pass_changes.meters.append((bridge, delta))
@@ -397,7 +430,7 @@ class FlowPass:
         """Delete the unwanted meters of a bridge, after the flows have stopped referring to them."""
         desired = self._desired.meters.get(bridge, {})
         observed = self.replica.meters(bridge).owned
-        unused = observed.keys() - desired.keys()
+        unused = observed.keys() - desired.keys() - self._wanted_meters(bridge).keys()
         if unused:
             self._apply_meters(bridge, put={}, present=(), remove=unused)
 
@@ -427,9 +460,9 @@ class FlowPass:
 
     def _update_groups(self, bridge: str) -> None:
         """Add and repair the groups of a bridge. A group must exist before a flow refers to it."""
-        desired = self._desired.groups.get(bridge, {})
         self._without_groups.discard(bridge)
         try:
+            desired = self._wanted_groups(bridge)
             delta = diff(desired, self.replica.groups(bridge))
             if delta:
                 self.pass_changes.groups.append((bridge, delta))
@@ -446,7 +479,7 @@ class FlowPass:
         """Delete the unwanted groups of a bridge, after the flows have stopped referring to them."""
         if bridge in self._without_groups or bridge in self._unreachable_bridges:
             return
-        unused = self.replica.groups(bridge).keys() - self._desired.groups.get(bridge, {}).keys()
+        unused = self.replica.groups(bridge).keys() - self._wanted_groups(bridge).keys()
         if unused:
             self._apply_groups(bridge, put={}, present=(), remove=sorted(unused))
 

@@ -46,6 +46,9 @@ class LoopHandle(LoopActions, Protocol):
     def mark(self, bridge: str | None = None) -> None:
         """Request a reconcile pass. If a bridge is given, the pass reads that bridge's flows again."""
 
+    def undo_manual_changes(self, topology: str) -> None:
+        """Let the next pass that begins repair what a user has changed in a sandbox."""
+
     def watch(self, watcher: Watcher) -> None:
         """Register a watcher that the loop calls at every step and after every reconcile pass."""
 

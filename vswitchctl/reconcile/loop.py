@@ -18,6 +18,7 @@ from typing import Any, Protocol
 from vswitchctl.drivers.openflow import ObservedFlows, ObservedMeters, OpenFlowDriver
 from vswitchctl.errors import RetryableError, Unreachable, VswitchctlError
 from vswitchctl.model.document.acl import Rule
+from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.holders import InstalledHolders
 from vswitchctl.model.state.host_protection import DeviceProtection
@@ -41,8 +42,17 @@ from vswitchctl.reconcile.host_views import select_views
 from vswitchctl.reconcile.left_tunnels import read_left_tunnels
 from vswitchctl.reconcile.link_judge import LinkJudge, list_failed_links
 from vswitchctl.reconcile.lost_status import LostStatus
+from vswitchctl.reconcile.manual_changes import ManualChanges
 from vswitchctl.reconcile.outdated_nics import OutdatedNics
-from vswitchctl.reconcile.passes import Outcome, Pass, PassChanges, PassStep, Watcher, parts
+from vswitchctl.reconcile.passes import (
+    Outcome,
+    Pass,
+    PassChanges,
+    PassStep,
+    Watcher,
+    parts,
+    with_manual_changes,
+)
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import IntentStore, Progress
 from vswitchctl.reconcile.rerouting import Rerouting
@@ -126,6 +136,8 @@ class Loop:
         replica: FlowReplica | None = None,
         holders_dir: Path | None = None,
         appctl: Callable[..., str] | None = None,
+        *,
+        keeps_manual_changes: bool = False,
     ) -> None:
         """Create the reconcile loop of a host or a remote switch.
 
@@ -135,6 +147,7 @@ class Loop:
         - `holders_dir` is the directory that keeps the holders of numbers across restarts.
         - `appctl` lists connections, so that a router's zone can be flushed in part, and empties the
           cache of an older userspace datapath.
+        - `keeps_manual_changes` postpones the repair of drift until a topology is applied again.
         """
         self.store = store
         self.state = state
@@ -163,6 +176,7 @@ class Loop:
         self._held_reports = HeldReports()
         self._outdated_nics = OutdatedNics(state.host)
         self._blocked_ports = BlockedPorts(openflow)
+        self._manual = ManualChanges(is_enabled=keeps_manual_changes)
         self._rerouting = Rerouting(openflow)
         self._last_intent: Intent = {}
         self._edited_while_stopped = frozenset[str]()
@@ -191,6 +205,9 @@ class Loop:
         with self._wake:
             self._dirty = True
             self._wake.notify_all()
+
+    def undo_manual_changes(self, topology: str) -> None:
+        self._manual.release(topology)
 
     def watch(self, watcher: Watcher) -> None:
         with self._wake:
@@ -383,6 +400,7 @@ class Loop:
             self.state.remember(done.desired)
         except VswitchctlError as error:
             LOG.warning("cannot reconcile now: %s", error)
+            self._manual.abort_pass()
             # Repair the host's packet filters even if the database or Open vSwitch is unavailable.
             with suppress(RetryableError):
                 self.state.protection.repair()
@@ -413,7 +431,10 @@ class Loop:
             self._backoff.forget(name)  # Retry the failed changes of an edited topology immediately.
         if self.remote is not None:
             self.remote.follow(full_intent)
-        flows = FlowPass(self.openflow, self.replica, self.zones, self._begin, self.lock.progress)
+        self._manual.begin_pass(edited)
+        flows = FlowPass(
+            self.openflow, self.replica, self.zones, self._begin, self.lock.progress, self._manual
+        )
         switch_over = self.state.find_switch_over(intent)
         if switch_over is not None:  # The VM is paused, and reading the host takes longer with every VM.
             flows.switch_over(switch_over.before, switch_over.after)
@@ -422,9 +443,11 @@ class Loop:
         self.zones.follow(declared_zones, set(devices.desired.faults))
         if self._settings is not None and edited and devices.adds_only_ports:
             self._settings.start_early(SettingInputs(self.host, intent, devices.desired, devices.netlink))
-        self._apply_changes(intent, devices, flows)
+        kept_ports = self._apply_changes(intent, devices, flows)
         self._record_intent(intent)
-        self._outcomes = devices.outcomes(self._outcomes)
+        outcomes = devices.outcomes(self._outcomes)
+        self._outcomes = with_manual_changes(outcomes, self._manual.describe([*devices.kept, *kept_ports]))
+        self._manual.end_pass(intent, devices.desired, devices.unfinished, flows.failures)
         self._lost_status.repair(devices.netlink, devices.ovs)
         if devices.overtaken:  # Some nodes or links now need a different change than the one just tried.
             self.mark()
@@ -453,8 +476,11 @@ class Loop:
         self.state.prepare_switch_overs(intent, devices.ovs, devices.netlink)
         return done, flows.pass_changes
 
-    def _apply_changes(self, intent: Intent, devices: DevicePass, flows: FlowPass) -> None:
-        """Add devices, update the services and flows, and then remove or hand over what is obsolete."""
+    def _apply_changes(self, intent: Intent, devices: DevicePass, flows: FlowPass) -> list[Change]:
+        """Add devices, update the services and flows, and then remove or hand over what is obsolete.
+
+        Return the repairs of the ports that a user has blocked, and that stay so.
+        """
         devices.add()
         self._rerouting.leave_trees(self._pass.desired, devices.desired, devices.ovs.owned.bridges, flows)
         # dnsmasq is normally updated before the flows, but a migrating VM must not wait for it.
@@ -467,13 +493,14 @@ class Loop:
             devices.update_services()
             flows.correct(devices.desired, devices.ovs.owned.bridges)
         self._rerouting.forget_addresses(intent, devices.desired, flows)
-        self._blocked_ports.repair(devices.desired, devices.ovs, flows)
+        kept_ports = self._blocked_ports.repair(devices.desired, devices.ovs, flows)
         devices.remove()
         self._numbers.hand_over(
             intent, devices.desired, devices.ovs.ofports, flows.updated_bridges(), flows.clear_released_state
         )
         flows.open_zones(self.ovs)
         self._stale_megaflows.flush(self.ovs, devices.ovs, flows)
+        return kept_ports
 
     def _report_status(self, done: Pass, full_intent: Intent) -> None:
         """Write the status of the topologies to the database."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from vswitchctl.model.flow import FlowKey, FlowValue
 from vswitchctl.model.group import GroupValue
@@ -39,6 +39,8 @@ class Outcome:
     joined_nics: tuple[JoinedNic, ...] = field(default=(), compare=False, repr=False)
     lacks_only_settings: bool = False
     """True if the devices and flows are verified, but a host setting is not applied."""
+    manual_changes: Mapping[Owner, str] = field(default_factory=dict)
+    """What a user has changed in a sandbox. `verified` ignores this, because the daemon has nothing to do."""
 
     @property
     def is_awaited(self) -> bool:
@@ -91,6 +93,15 @@ def outcomes(
         verified = not leftovers and not waiting
         results[name] = Outcome(0, verified, failures=leftovers, pending=waiting, gone=True)
     return results
+
+
+def with_manual_changes(results: dict[str, Outcome], changes: Mapping[Owner, str]) -> dict[str, Outcome]:
+    if not changes:
+        return results
+    return {
+        name: replace(outcome, manual_changes=_filter_by_topology(name, changes))
+        for name, outcome in results.items()
+    }
 
 
 def _filter_by_topology(topology: str, reasons: Mapping[Owner, str]) -> dict[Owner, str]:

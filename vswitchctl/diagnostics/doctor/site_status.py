@@ -62,11 +62,20 @@ def site_status(
     explaining = [fault for fault in faults if not fault.cause.startswith(LINK)]
     faulty_entities = {_HostEntity(fault.host, fault.topology, fault.entity) for fault in explaining}
     faulty_entities |= _links_of_faulty_vms(parts, faults)
+    changed_by_hand = set[_HostEntity]()
+    for part in parts:
+        changed_by_hand |= {_HostEntity(part.host, part.topology, one.entity) for one in part.manual_changes}
+    faulty_entities |= changed_by_hand
     # A finding with a cause describes a faulty part, which is among the faults already.
-    distinct_findings = [finding for finding in findings if not finding.cause]
+    distinct_findings = [
+        finding
+        for finding in findings
+        if not finding.cause and (finding.host, finding.topology, finding.entity) not in changed_by_hand
+    ]
     parts_with_switch = [part for part in parts if part.host not in stopped_switches]
     problems = [
         *group_faults(faults),
+        *_manual_problems(parts),
         *_sync_problems(parts_with_switch, faulty_entities),
         *_doctor_problems(distinct_findings),
     ]
@@ -155,6 +164,22 @@ def _links_of_faulty_vms(parts: Iterable[PartView], faults: Iterable[HealthView]
             if any(_HostEntity(part.host, part.topology, end) in faulty_ends for end in link_ends):
                 links.add(_HostEntity(part.host, part.topology, item.entity))
     return links
+
+
+def _manual_problems(parts: Iterable[PartView]) -> Iterator[ProblemView]:
+    for part in parts:
+        for change in part.manual_changes:
+            yield ProblemView(
+                cause=f"manual:{part.topology}/{change.entity}",
+                kind="sync",
+                severity="degraded",
+                reason=f"a manual change differs from the file: {change.reason}",
+                remedy="To undo all manual changes, apply the file again",
+                hosts=(part.host,),
+                topology=part.topology,
+                entity=change.entity,
+                source=change.source,
+            )
 
 
 def _sync_problems(parts: Iterable[PartView], faulty_entities: Set[_HostEntity]) -> Iterator[ProblemView]:

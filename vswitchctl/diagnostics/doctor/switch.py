@@ -151,7 +151,7 @@ def _check_bridges(switch: SwitchFacts) -> Iterator[Fault]:
                 reason=f"{bridge.name}: {', and '.join(problems)}",
                 remedy=(
                     "find the other program that changes the settings of the bridge. While the vswitchctl "
-                    "daemon is running, it restores the correct settings"
+                    "daemon is running, it restores the correct settings, in a sandbox at the next apply"
                 ),
                 topology=owner.topology,
                 entity=owner.entity,

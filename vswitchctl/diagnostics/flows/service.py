@@ -65,13 +65,14 @@ class FlowService:
         ofports = self._loop.ofports()
         cached = self._last_names()
         holders = snapshot.holders
-        if cached is not None:
+        caveats = _list_caveats(snapshot.last_pass)
+        if cached is not None and cached.caveats == caveats:
             cached_inputs = (cached.intent, cached.bridges, cached.ports, cached.ofports)
             # `same` compares by identity, which is fast for these large inputs.
             has_same_inputs = same(cached_inputs, (intent, ovs.bridges, ovs.ports, ofports))
             if has_same_inputs and (cached.towards, cached.installed) == (towards, holders):
                 return cached
-        names = HostNames(intent, ovs.bridges, ovs.ports, ofports, self._loop.host, towards, holders)
+        names = HostNames(intent, ovs.bridges, ovs.ports, ofports, self._loop.host, towards, holders, caveats)
         self._last_names = weakref.ref(names)
         return names
 
@@ -148,6 +149,12 @@ class FlowService:
                 )
 
         return matching_flows()
+
+
+def _list_caveats(last: Pass) -> dict[str, list[str]]:
+    """A trace follows the real flows, but takes much else from the file, such as addresses and links."""
+    caveat = "the manual changes that 'vswitchctl status' lists have no effect that the trace cannot see"
+    return {name: [caveat] for name, outcome in last.outcomes.items() if outcome.manual_changes}
 
 
 def _place(bridge: str, key: FlowKey) -> FlowPlace:

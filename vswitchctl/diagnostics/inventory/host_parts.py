@@ -28,7 +28,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.entities import RouterView
 from vswitchctl.model.views.inventory import EntityStatus, PartView
-from vswitchctl.reconcile.passes import Pass
+from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
 
@@ -55,8 +55,10 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
         view = topology_view(stored, last)
         outcome = last.outcomes.get(name)
         owners: set[Owner] = set()
+        manual_changes: tuple[EntityStatus, ...] = ()
         if outcome is not None and view.status not in TOPOLOGY_WIDE_STATUSES:
-            owners = {*outcome.failures, *outcome.pending, *outcome.remarks}
+            owners = {*outcome.failures, *outcome.pending, *outcome.remarks, *outcome.manual_changes}
+            manual_changes = tuple(_list_manual_changes(stored, outcome))
         entities = []
         for owner in sorted(owners):
             status, reason = states.of(owner)
@@ -68,9 +70,16 @@ def list_local_parts(intent: Iterable[Stored], host: str, last: Pass) -> Iterato
             status=view.status,
             reason=view.reason,
             is_awaited=outcome is not None and view.status is Status.PENDING and outcome.is_awaited,
+            manual_changes=manual_changes,
             entities=tuple(entities),
             gateways=tuple(network for topology, network in gateways if topology == name),
         )
+
+
+def _list_manual_changes(stored: Stored, outcome: Outcome) -> Iterator[EntityStatus]:
+    for owner, text in sorted(outcome.manual_changes.items()):
+        source = stored.source(owner.entity)
+        yield EntityStatus(entity=owner.entity, status=Status.PENDING, reason=text, source=source)
 
 
 @dataclass(frozen=True, slots=True)

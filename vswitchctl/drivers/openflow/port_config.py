@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -19,23 +18,21 @@ _PORT: Final = Struct(ofp.OFP_PORT_PACK_STR)
 _PORT_MOD: Final = Struct(ofp.OFP_PORT_MOD_PACK_STR)
 
 
-class Unblocked(NamedTuple):
-    """The settings that blocked a port, and the error of the switch if it has refused to clear them."""
-
+class BlockedPort(NamedTuple):
+    number: int
+    mac: bytes
     settings: str
-    error: str
 
 
-def unblock_ports(channel: Channel, numbers: Collection[int]) -> dict[int, Unblocked]:
-    """Clear the blocking settings of the ports with these numbers, and return the ports that had any."""
-    unblocked = {}
+def read_blocked_ports(channel: Channel) -> list[BlockedPort]:
+    blocked = []
     for body in request_multipart(channel, port_names_request, REPLY_TIMEOUT, "ports"):
         for head in record_heads(body, _PORT, "ofp_port", length_index=1):
             number, _length, mac, _name, config, _state = _PORT.unpack(head)
             settings = [name for bit, name in BLOCKING_SETTINGS.items() if config & bit]
-            if settings and number in numbers:
-                unblocked[number] = Unblocked(", ".join(settings), _clear(channel, number, mac))
-    return unblocked
+            if settings:
+                blocked.append(BlockedPort(number, mac, ", ".join(settings)))
+    return blocked
 
 
 def read_down_ports(channel: Channel) -> set[int]:
@@ -49,10 +46,11 @@ def read_down_ports(channel: Channel) -> set[int]:
     return down
 
 
-def _clear(channel: Channel, number: int, mac: bytes) -> str:
+def unblock_port(channel: Channel, port: BlockedPort) -> str:
+    """Clear the blocking settings, and return the error of the switch if it refuses."""
     xid, barrier_xid = channel.reserve(2)
     mask = sum(BLOCKING_SETTINGS)
-    body = _PORT_MOD.pack(number, mac, 0, mask)
+    body = _PORT_MOD.pack(port.number, port.mac, 0, mask)
     channel.send([HEADER.pack(VERSION, ofp.OFPT_PORT_MOD, HEADER.size + len(body), xid) + body])
     channel.send([barrier(barrier_xid)])
     replies = channel.replies(barrier_xid, REPLY_TIMEOUT)

@@ -13,6 +13,7 @@ from vswitchctl.drivers.ovsdb.bridge_settings import (
 from vswitchctl.drivers.ovsdb.commands import ChangeCommand, RowIndex
 from vswitchctl.drivers.ovsdb.port_qos import row_owner
 from vswitchctl.drivers.ovsdb.sflow import write_sflow
+from vswitchctl.drivers.ovsdb.transaction import Command
 from vswitchctl.errors import Conflict
 from vswitchctl.model.state.resources import OWNER_KEY, OvsBridgeSpec, Owner, carries_bond, carries_tunnels
 
@@ -21,6 +22,24 @@ RECONNECT_MILLISECONDS = 1000
 
 `controller_attempts.py` handles the version that ignores it at first.
 """
+
+
+def lacks_own_versions(row: Any) -> bool:
+    return bool(row.protocols) and not OPENFLOW_VERSIONS.issubset(row.protocols)
+
+
+def _allow_own_versions(row: Any) -> None:
+    if lacks_own_versions(row):
+        row.protocols = sorted({*row.protocols, *OPENFLOW_VERSIONS})
+
+
+class AllowOwnVersionsCommand(Command):
+    """Adds the daemon's OpenFlow versions to the managed bridges, and changes nothing else."""
+
+    def run_idl(self, txn: Any) -> None:
+        for row in self.api.tables["Bridge"].rows.values():
+            if row_owner(row) is not None:
+                _allow_own_versions(row)
 
 
 class DeleteBridgeCommand(ChangeCommand):
@@ -62,8 +81,7 @@ class SetBridgeCommand(ChangeCommand):
             self.require_owned(row, f"bridge '{name}'")
             row.verify("other_config")
             self.set_columns(row, **dict.fromkeys(DISABLED_FEATURES, False))
-            if row.protocols and not OPENFLOW_VERSIONS.issubset(row.protocols):
-                row.protocols = sorted({*row.protocols, *OPENFLOW_VERSIONS})
+            _allow_own_versions(row)
         _set_controller(rows, row, spec.listens or spec.controller, spec.owner)
         row.datapath_type = spec.datapath_type
         row.fail_mode = ["secure"]

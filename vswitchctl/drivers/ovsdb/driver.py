@@ -9,7 +9,12 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.full_disk import explain_failed_write
-from vswitchctl.drivers.ovsdb.bridge_commands import DeleteBridgeCommand, SetBridgeCommand
+from vswitchctl.drivers.ovsdb.bridge_commands import (
+    AllowOwnVersionsCommand,
+    DeleteBridgeCommand,
+    SetBridgeCommand,
+    lacks_own_versions,
+)
 from vswitchctl.drivers.ovsdb.commands import (
     ChangeCommand,
     IncrementNextCfgCommand,
@@ -289,6 +294,16 @@ class OvsdbDriver:
         """
         with suppress(TransactionRefused):
             self._database.commit([ReconfigureCommand(self._api)])
+
+    def allow_own_versions(self) -> None:
+        """Add the daemon's OpenFlow versions to the managed bridges that lack them. Raises Unreachable."""
+        self._database.require_contact()
+        with self._database.lock:
+            snapshot = self._refresh()
+            rows = (snapshot.bridges[name] for name in snapshot.observed.owned.bridges)
+            is_needed = any(map(lacks_own_versions, rows))
+        if is_needed:  # After a refusal, the status names the bridge, and the next pass tries again.
+            self._commit([AllowOwnVersionsCommand(self._api)])
 
     def set_sflow_sources(self, sources: Mapping[str, str]) -> None:
         """Make ovs-vswitchd reconnect to the sFlow collectors if `sources` changed. Raises Unreachable."""

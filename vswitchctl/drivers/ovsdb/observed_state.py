@@ -112,7 +112,9 @@ def _parse_bridge(row: Any) -> BridgeRow:
             listens = first.target
         else:
             controller = first.target
-    dpid = chosen_dpid(row, owner) if controller else 0
+    # If a user has replaced the controller, the chosen ID is no further deviation.
+    has_active_controller = controller or listens.startswith(("tcp:", "ssl:", "unix:"))
+    dpid = chosen_dpid(row, owner) if has_active_controller else 0
     drift = ", ".join(bridge_drift(row, owner, name, dpid))
     hwaddr = row.other_config.get("hwaddr", "") if carries_tunnels(owner) else ""
     ageing = row.other_config.get(MAC_AGEING, "") if carries_bond(owner, name) else ""

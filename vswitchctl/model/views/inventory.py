@@ -58,6 +58,10 @@ class PartView(OnHost):
     entities: tuple[EntityStatus, ...] = Field(
         (), description="The topology objects that are not in sync on the host."
     )
+    manual_changes: tuple[EntityStatus, ...] = Field(
+        (),
+        description="The objects that were changed by hand in a sandbox, and stay so until the next apply.",
+    )
     gateways: tuple[str, ...] = Field(
         (), description="The networks on a physical LAN whose active gateway is this host."
     )

@@ -1,0 +1,56 @@
+"""Say how a device that a user has changed differs from the file."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from vswitchctl.model.state.changes import Action, Change, Kind
+from vswitchctl.model.state.resources import NamespaceSpec, OvsBridgeSpec, OvsPortSpec, VethEnd, VethSpec
+from vswitchctl.reconcile.device_diff import difference
+
+
+def describe_manual_change(change: Change) -> str:
+    """Describe the change from its repair. A value is written as 'the file's -> the present one'."""
+    desired = change.desired
+    observed = change.observed
+    name = change.key.name if change.kind is Kind.PORT else change.name
+    subject = f"{change.kind} {name}"
+    if isinstance(desired, VethSpec):
+        subject = f"the veth pair between {_name_end(desired.a)} and {_name_end(desired.b)}"
+    if change.action is Action.ADD:
+        return f"{subject} is missing"
+    if type(observed) is not type(desired) or observed == desired:
+        return f"{subject}: {change.reason.removeprefix('damaged: ')}"
+    if isinstance(desired, VethSpec):
+        ends = (desired.a, observed.a), (desired.b, observed.b)
+        return "; ".join(f"device {_name_end(old)}: {_compare(old, new)}" for old, new in ends if old != new)
+    return f"{subject}: {_compare(desired, observed)}"
+
+
+def _name_end(end: VethEnd) -> str:
+    return f"{end.namespace}:{end.name}" if end.namespace else end.name
+
+
+def _compare(desired: Any, observed: Any) -> str:
+    """Put the fields into words whose observed value would mislead, and let `difference` name the rest."""
+    details = []
+    # Of the addresses and routes, only those are observed that the daemon has added.
+    if isinstance(observed, VethEnd):
+        details += [f"address {text} is gone" for text in sorted(desired.addresses - observed.addresses)]
+        observed = replace(observed, addresses=observed.addresses | desired.addresses)
+    if isinstance(observed, NamespaceSpec):
+        details += sorted(f"the route to {route.to} is gone" for route in desired.routes - observed.routes)
+        observed = replace(observed, routes=observed.routes | desired.routes)
+    if isinstance(observed, OvsBridgeSpec | OvsPortSpec):
+        details.append(observed.drift)
+        observed = replace(observed, drift="")
+    if isinstance(observed, OvsPortSpec) and not observed.number:  # It is read only beside our controller.
+        observed = replace(observed, number=desired.number)
+    if isinstance(observed, OvsBridgeSpec):
+        target = observed.listens or observed.controller
+        if target != desired.controller:
+            details.append(f"the controller is {target or 'deleted'}")
+            observed = replace(observed, controller=desired.controller, listens="", dpid=desired.dpid)
+    details.append(difference(desired, observed))
+    return ", ".join(filter(None, details)) or "its number is no longer fixed"
