@@ -5,9 +5,10 @@ from __future__ import annotations
 import errno
 import os
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,10 +20,28 @@ NETNS_DIR = Path("/run/netns")
 
 Result = TypeVar("Result")
 
+_PATHS = ContextVar[Mapping[str, Path] | None]("the namespaces that replace the named ones", default=None)
+
+
+@contextmanager
+def naming_namespaces(paths: Mapping[str, Path]) -> Iterator[None]:
+    """Give names to namespaces such as /proc/PID/ns/net, for the calling thread and the `with` block."""
+    token = _PATHS.set(paths)
+    try:
+        yield
+    finally:
+        _PATHS.reset(token)
+
+
+def is_unnamed(name: str) -> bool:
+    """Check whether only `naming_namespaces` has given this name, so that no command knows it."""
+    return name in (_PATHS.get() or {})
+
 
 def open_namespace(name: str) -> int:
     """Return a new descriptor of a named network namespace. Raises OSError."""
-    return os.open(NETNS_DIR / name, os.O_RDONLY | os.O_CLOEXEC)
+    paths = _PATHS.get() or {}
+    return os.open(paths.get(name, NETNS_DIR / name), os.O_RDONLY | os.O_CLOEXEC)
 
 
 def run_in_thread(action: Callable[[], Result]) -> Result:

@@ -13,6 +13,7 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, TenantDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import MISSING_HOSTS_HEADER_SCHEMAS, unreachable
 from vswitchctl.api.flow_unions import flows_of_queries, split_query
+from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import (
     LINK_HEADER_SCHEMA,
@@ -25,6 +26,7 @@ from vswitchctl.api.pagination import (
 )
 from vswitchctl.api.roles import access
 from vswitchctl.errors import UserError
+from vswitchctl.features.controllers.mininet.service import Lab, find_lab
 from vswitchctl.model.views.flow_query import FlowQuery, FlowSort, FlowSource
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.switch_stats import FlowGroupView, PortCountersView
@@ -286,11 +288,11 @@ async def flows(
     reply_fields = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
     if structured:
         reply_fields |= STRUCTURED_FIELDS
-    flow_reader = tenant or host.flows  # A tenant's reader hides the flows of other tenants.
-    read_local = flow_reader.flows
 
     def answer() -> Response:
-        result = flows_of_queries(request, read_local, queries, cursor)
+        # A tenant's reader hides the flows of other tenants.
+        flow_reader = tenant or _find_owner(host, *bridges).flows
+        result = flows_of_queries(request, flow_reader.flows, queries, cursor)
         headers = {"Vary": "Accept", **unreachable(result.missing, request)}
         if result.cursor is not None:
             headers |= next_link(request, result.cursor)
@@ -305,13 +307,18 @@ async def flows(
 @router.get("/groups")
 def flow_groups(host: HostDep, bridge: OneBridge = None) -> tuple[FlowGroupView, ...]:
     """List the OpenFlow groups, with their buckets and counters."""
-    return host.switch_stats.groups(bridge)
+    return _find_owner(host, bridge).switch_stats.groups(bridge)
 
 
 @router.get("/ports")
 def port_counters(host: HostDep, bridge: OneBridge = None) -> tuple[PortCountersView, ...]:
     """List the ports of the bridges, with their packet, byte, drop and error counters."""
-    return host.switch_stats.ports(bridge)
+    return _find_owner(host, bridge).switch_stats.ports(bridge)
+
+
+def _find_owner(host: Host, *bridges: str | None) -> Host | Lab:
+    """Return the services for these bridges, which may be Mininet's."""
+    return find_lab(host.name, host.store.read, *bridges) or host
 
 
 def _response(parts: Iterator[str], media_type: str, headers: Mapping[str, str]) -> Response:

@@ -31,6 +31,7 @@ from vswitchctl.diagnostics.tracing.live_hosts import (
 from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
 from vswitchctl.diagnostics.verification.hosts import run_switch_commands
 from vswitchctl.errors import NotFound, Unreachable, VswitchctlError
+from vswitchctl.features.controllers.mininet.service import find_lab
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.trace import (
     LIVE_COUNT_MAX,
@@ -67,6 +68,9 @@ async def trace(request: TraceRequest, host: HostDep, tenant: TenantDep, waiting
     """
     if tenant is not None:  # The history names the users, the lines and the objects of all tenants.
         return await in_thread(waiting, lambda: tenant.trace(request))
+    find = partial(find_lab, host.name, host.store.read, request.source, request.to)
+    if lab := await in_thread(waiting, find):
+        return await in_thread(waiting, partial(lab.trace, request))
     traced = await in_thread(
         waiting, lambda: trace_any_source(request, host.traces.trace, host.store.read, host.name)
     )
