@@ -35,7 +35,7 @@ def _name_end(end: VethEnd) -> str:
 def _compare(desired: Any, observed: Any) -> str:
     """Put the fields into words whose observed value would mislead, and let `difference` name the rest."""
     details = []
-    # Of the addresses and routes, only those are observed that the daemon has added.
+    # The daemon observes only the addresses and routes that it has added.
     if isinstance(observed, VethEnd):
         details += [f"address {text} is gone" for text in sorted(desired.addresses - observed.addresses)]
         observed = replace(observed, addresses=observed.addresses | desired.addresses)

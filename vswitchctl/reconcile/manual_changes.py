@@ -26,7 +26,7 @@ V = TypeVar("V")
 class Table(NamedTuple):
     """The flows, meters or groups of a bridge, during one OpenFlow session.
 
-    A restart of Open vSwitch empties the tables and begins a new session, so it is no manual change.
+    A restart of Open vSwitch empties the tables and begins a new session, so it is not a manual change.
     """
 
     owner: Owner
@@ -37,7 +37,7 @@ class Table(NamedTuple):
 
 @dataclass
 class _PassRecord:
-    """What the running pass wants in each table, which keys it may write, and what it leaves alone."""
+    """The wanted entries of each table, the keys that the pass may write, and the number that it keeps."""
 
     wanted: dict[Table, Mapping[Any, Any]] = field(default_factory=dict)
     written: dict[Table, set[Any]] = field(default_factory=lambda: defaultdict(set))
@@ -94,7 +94,7 @@ class ManualChanges:
         self._topologies = frozenset()
 
     def is_manual(self, change: Change, desired: DesiredState) -> bool:
-        """Check whether a change of a device would only undo what somebody else has done."""
+        """Check whether a change of a device would only undo what another program has done."""
         if change.owner.topology not in self._topologies or change.owner in self._unfinished:
             return False
         installed = declared_resources(self._installed, change.kind).get(change.key)

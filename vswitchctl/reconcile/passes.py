@@ -40,7 +40,7 @@ class Outcome:
     lacks_only_settings: bool = False
     """True if the devices and flows are verified, but a host setting is not applied."""
     manual_changes: Mapping[Owner, str] = field(default_factory=dict)
-    """What a user has changed in a sandbox. `verified` ignores this, because the daemon has nothing to do."""
+    """A user's changes in a sandbox. `verified` ignores them, because the daemon has nothing to do."""
 
     @property
     def is_awaited(self) -> bool:

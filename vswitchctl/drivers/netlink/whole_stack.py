@@ -1,4 +1,4 @@
-"""Read all devices, addresses and routes of the thread's network namespace, whoever has created them."""
+"""Read all devices, addresses and routes of the thread's network namespace, including the foreign ones."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Read from a bridge that vswitchctl does not manage, in a short session for each request.
 
 Such a bridge often allows only OpenFlow 1.3. Its statistics of flows, tables and groups have the same layout
-as in 1.4, and those of ports are converted (sections 7.2.1 and 7.3.5 of OpenFlow 1.3.5 and 1.4.1).
+as in 1.4, and the ports' are converted (sections 7.2.1 and 7.3.5 of OpenFlow 1.3.5 and 1.4.1).
 """
 
 from __future__ import annotations

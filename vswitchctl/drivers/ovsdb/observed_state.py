@@ -112,7 +112,7 @@ def _parse_bridge(row: Any) -> BridgeRow:
             listens = first.target
         else:
             controller = first.target
-    # If a user has replaced the controller, the chosen ID is no further deviation.
+    # If a user has replaced the controller, the chosen ID is not a further deviation.
     has_active_controller = controller or listens.startswith(("tcp:", "ssl:", "unix:"))
     dpid = chosen_dpid(row, owner) if has_active_controller else 0
     drift = ", ".join(bridge_drift(row, owner, name, dpid))

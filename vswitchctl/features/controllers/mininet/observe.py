@@ -13,7 +13,7 @@ from vswitchctl.drivers.ovsdb.select import Row, as_list, select
 from vswitchctl.model.state.resources import OWNER_KEY
 
 _SHELL_MARK: Final = b"mininet:"
-"""A node's shell has this word and the node's name as its last argument (startShell in mininet/node.py)."""
+"""A node's shell has this word and the node's name as its last argument (Node.startShell of Mininet 2.3)."""
 
 _COLUMNS: Final = {
     "Bridge": ("name", "ports", "controller", "datapath_id", "datapath_type", "external_ids"),

@@ -67,7 +67,7 @@ class _LabFlows(FlowService):
 
 
 class Lab:
-    """What Mininet runs at the time of one request."""
+    """The network that Mininet runs at the time of one request."""
 
     def __init__(self, host: str, switches: Mapping[str, Switch], hosts: Sequence[Host]) -> None:
         self._switches = switches
