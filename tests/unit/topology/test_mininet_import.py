@@ -22,7 +22,7 @@ from vswitchctl.topology.formats.mininet_import.conversion import Control, conve
 from vswitchctl.topology.formats.mininet_import.recording import Port, Recording, Step, Switch
 from vswitchctl.topology.formats.mininet_import.set_up import SetUp
 
-APP = "unix:/home/lab/.vswitchctl/app.sock"
+APP = "unix:/run/vswitchctl/app.sock"
 
 PAIR = """\
 from mininet.topo import Topo
@@ -159,7 +159,7 @@ def test_the_commands_of_hosts_become_a_shell_script() -> None:
     assert "add --commands FILE" in imported(lab).notes
     result = imported(lab, "--commands", "lab.sh")
     steps = Path("lab.sh").read_text().rpartition("\n\n")[2]
-    here = str(Path.cwd())
+    here = "$_here"
     assert [shlex.split(line) for line in steps.splitlines()] == [
         ["shell", "h1", here],
         ["run", "h1", "echo 'it' >/tmp/early"],
@@ -364,7 +364,7 @@ def addressing(set_up: SetUp) -> tuple[list[str], dict[str, str]]:
 
 
 def converted(recording: Recording, controller: str = "") -> tuple[Any, str]:
-    result = convert(recording, "lab", "lab.py", Control(False, controller, APP))
+    result = convert(recording, "lab", "lab.py", Control(False, controller))
     return result.document.require(), "\n".join(result.notes)
 
 

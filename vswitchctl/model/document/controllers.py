@@ -24,6 +24,9 @@ UNIX: Final = "unix:"
 APP_ADDRESS: Final = "unix:/run/vswitchctl/app.sock"
 """The socket of `controller: app`. It is not in a home folder, so a file means the same to all users."""
 
+OPENFLOW_PORTS: Final = (6653, 6633)
+"""IANA's port, and the older one of POX. Ryu listens on both, and Mininet tries them in this order."""
+
 LINK_PATTERN: Final = "vswitchctl-*.controller"
 """The names of the sockets that lead to controllers, in the run directory of Open vSwitch."""
 

@@ -8,10 +8,11 @@ from collections import Counter
 from dataclasses import dataclass
 from ipaddress import ip_interface
 from itertools import pairwise
+from pathlib import Path
 from typing import Any, Final
 
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.controllers import controller_address
+from vswitchctl.model.document.controllers import APP_ADDRESS, controller_address
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.links import Link, numbered_port_name
 from vswitchctl.topology.formats.graph_import import Imported
@@ -44,8 +45,6 @@ class Control:
     managed: bool
     controller: str
     """The controller of all bridges, or an empty string to follow the script."""
-    app_socket: str
-    """The controller of the bridges for which the script gives no address."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +62,7 @@ def convert(
     converter = _Converter(recording, control, file, saves_commands=bool(commands_file))
     document = load_without_refused_values({"name": name, **converter.sections()}, file, recording)
     notes = dict.fromkeys(write_notes(recording, converter.set_up, converter.replay, commands_file))
-    shell_script = converter.shell_script() if commands_file else ""
+    shell_script = converter.shell_script(Path(commands_file)) if commands_file else ""
     return ImportedLab(document, tuple(notes), shell_script)
 
 
@@ -105,10 +104,10 @@ class _Converter:
                 self._add_link(a, b)
         return {"networks": self._networks(), "nodes": self._nodes, "links": self._links}
 
-    def shell_script(self) -> str:
+    def shell_script(self, file: Path) -> str:
         """Call `sections` first, which names the nodes."""
         controlled = [name for name, node in self._nodes.items() if "controller" in node]
-        return write_script(self.replay, self._names, self._recording, controlled, self._qdiscs)
+        return write_script(self.replay, self._names, self._recording, controlled, self._qdiscs, file=file)
 
     def _is_managed(self, switch: Switch) -> bool:
         return self._control.managed or (switch.forwarding == "learning" and not self._control.controller)
@@ -146,13 +145,13 @@ class _Converter:
                 "switches without a controller now wait for an app. Otherwise, use --managed", name
             )
         if not switch.controller:
-            return self._control.app_socket
+            return APP_ADDRESS
         address = complete_address(switch.controller)
         try:
             return controller_address(address)
         except ValueError as error:
             self._recording.omit(f"the controller {address}: {error}", name)
-            return self._control.app_socket
+            return APP_ADDRESS
 
     def _namespace(self, name: str, settings: Settings) -> dict[str, Any]:
         if settings.forwards:

@@ -16,6 +16,7 @@ from vswitchctl.topology.formats.mininet_import.call_sites import current_place
 from vswitchctl.topology.formats.mininet_import.installed import mininet
 from vswitchctl.topology.formats.mininet_import.journal import Journal
 from vswitchctl.topology.formats.mininet_import.recording import NO_PID, Action, Port, Stop
+from vswitchctl.topology.formats.mininet_import.remote_controllers import LOCAL_NAMES, find_local_port
 from vswitchctl.topology.formats.mininet_import.shells import Shells
 
 _RATE: Final = ("bw", "speedup", "use_hfsc", "use_tbf", "latency_ms", "enable_ecn", "enable_red")
@@ -47,6 +48,7 @@ class Recorder:
         self._journal = journal
         self._on_start = on_start
         self._on_stop = on_stop
+        self._local_port = find_local_port()
         self.recording = journal.recording
         self.net: Any = None
         self.nodes: dict[str, Any] = {}
@@ -171,7 +173,10 @@ class Recorder:
         node.Controller.isAvailable = node.OVSController.isAvailable = _returning("controller")
         node.Controller.checkListening = _returning(None)
         node.Controller.start = lambda controller: self.running_controllers.add(controller)  # noqa: PLW0108
-        node.RemoteController.isListening = _returning(True)
+        node.RemoteController.isListening = self._is_listening
+
+    def _is_listening(self, address: str, port: int) -> bool:
+        return address not in LOCAL_NAMES or port == self._local_port
 
     def _replace_links(self) -> None:
         link = mininet("link")

@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+import socket
 
-_OPENFLOW_PORT: Final = 6653
+from vswitchctl.model.document.controllers import OPENFLOW_PORTS
+
+LOCAL_NAMES = ("127.0.0.1", "localhost", "0.0.0.0")  # noqa: S104
+
+
+def find_local_port() -> int:
+    """Return the first port with a controller, or else the usual one, as Mininet does (node.py)."""
+    for port in OPENFLOW_PORTS:
+        with socket.socket() as probe:
+            probe.settimeout(1)
+            if probe.connect_ex(("127.0.0.1", port)) == 0:
+                return port
+    return OPENFLOW_PORTS[0]
 
 
 def complete_address(target: str) -> str:
     """Give a target of Open vSwitch its default port, and replace Mininet's other names for loopback."""
     address = re.sub(r"^tcp:(localhost|0\.0\.0\.0)\b", "tcp:127.0.0.1", target)
     if re.fullmatch(r"(tcp|ssl):[^:]+", address):
-        address += f":{_OPENFLOW_PORT}"
+        address += f":{OPENFLOW_PORTS[0]}"
     return address
 
 
@@ -29,4 +41,6 @@ def remote_address(option: str) -> str:
     target = "tcp:" + values.get("ip", "127.0.0.1")
     if "port" in values:
         target += ":" + values["port"]
+    elif values.get("ip", "localhost") in LOCAL_NAMES:
+        target += f":{find_local_port()}"
     return complete_address(target)

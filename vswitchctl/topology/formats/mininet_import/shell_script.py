@@ -6,8 +6,10 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Final
 
+from vswitchctl.topology.formats.mininet_import.portable_paths import VARIABLES, make_portable
 from vswitchctl.topology.formats.mininet_import.recording import COMMANDS, Action, Context, Recording, Step
 from vswitchctl.topology.formats.mininet_import.replay import Replay, commands
 from vswitchctl.topology.formats.mininet_import.shell_functions import FUNCTIONS
@@ -32,15 +34,17 @@ def write_script(
     recording: Recording,
     controlled: Iterable[str],
     qdiscs: Iterable[str],
+    *,
+    file: Path,
 ) -> str:
-    """Return a script that runs the lines `qdiscs`, and then the steps in the namespaces `names`.
+    """Return the script `file`, which runs the lines `qdiscs`, and then the steps in the namespaces `names`.
 
     It waits for the controllers of the bridges `controlled` where the Mininet script started its switches.
     """
     unstarted = dict(recording.shells)
     early = [step for step in replay.saved if not step.is_after_start]
     late = [step for step in replay.saved if step.is_after_start]
-    lines = [FUNCTIONS, *_variable_checks(replay.saved)]
+    lines = list(_variable_checks(replay.saved))
     for directory in dict.fromkeys(recording.directories):
         lines.append(f"[[ -d {shlex.quote(directory)} ]] || fail {shlex.quote(f'{directory} is missing')}")
     if replay.may_change_files:
@@ -50,9 +54,11 @@ def write_script(
     if late:
         lines += (f"await_controller {bridge}" for bridge in controlled)
     lines += _lines(late, names, unstarted)
+    lines = [FUNCTIONS, VARIABLES, *(make_portable(line, file) for line in lines)]
     if commands(replay.commented):
         reason = f"The rest may depend on a step that this file cannot repeat: {replay.reason}."
-        rest = "\n".join((reason, *_lines(replay.commented, names, unstarted)))
+        steps = (make_portable(line, file) for line in _lines(replay.commented, names, unstarted))
+        rest = "\n".join((make_portable(reason, file), *steps))
         lines += (f"# {line}" for line in rest.splitlines())
     lines.append(f"leave {replay.ends}")
     return "\n".join(lines) + "\n"
