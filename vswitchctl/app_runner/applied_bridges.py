@@ -9,7 +9,8 @@ from vswitchctl.app_runner.launch import Options
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.drivers.ovsdb.controller_attempts import restart_attempts
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.document.controllers import APP_ADDRESS
+from vswitchctl.model.document.controllers import APP_ADDRESS, OPENFLOW_PORTS
+from vswitchctl.runtime import sandbox
 
 LOG = logging.getLogger(__name__)
 
@@ -22,6 +23,8 @@ def listen_for_daemon(options: Options) -> Iterator[Listener]:
     if len(addresses) > 1:
         LOG.warning("note: the bridges name %s, so choose one with --listen", " and ".join(addresses))
         addresses = []
+    elif not addresses and sandbox.is_inside():  # Mininet's switches are not applied, and may come later.
+        addresses = [f"tcp:127.0.0.1:{port}" for port in OPENFLOW_PORTS]
     for address in (APP_ADDRESS, *addresses):
         try:
             yield Listener(address, options)

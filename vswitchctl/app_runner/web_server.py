@@ -21,6 +21,8 @@ from vswitchctl.runtime import sandbox
 
 LOG = logging.getLogger(__name__)
 
+_PORT_OF_RYU = 8080
+
 cfg.CONF.register_cli_opts(
     [cfg.StrOpt("wsapi-host", default="127.0.0.1"), cfg.IntOpt("wsapi-port", min=1, max=65535)]
 )
@@ -50,8 +52,15 @@ def listen() -> socket.socket | None:
 def serve(server: socket.socket | None, contexts: Iterable[object]) -> None:
     """Begin to answer requests, or say why the routes or the port are not in use."""
     routes = next((one for one in contexts if isinstance(one, WSGIApplication)), None)
+    has_routes = routes is not None and routes.mapper.matchlist
+    if server is None and has_routes and sandbox.is_inside():  # No other user can reach its ports.
+        cfg.CONF.set_override("wsapi_port", _PORT_OF_RYU)
+        try:
+            server = listen()
+        except UserError as error:
+            LOG.warning("note: %s", error.message)
     if server is None:
-        if routes is not None and routes.mapper.matchlist:
+        if has_routes:
             LOG.warning("note: the apps have REST routes, which are served only if you add --wsapi-port 8080")
     elif routes is None:
         server.close()

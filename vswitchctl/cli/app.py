@@ -44,7 +44,7 @@ def run(
             help=(
                 "Accept bridges at unix:/PATH, tcp:127.0.0.1:PORT or ssl:ADDRESS:PORT. Default: the socket "
                 ".vswitchctl/app.sock in your home directory, and for root also the tcp: address that the "
-                "applied bridges name."
+                "applied bridges name. In a sandbox without such bridges, that is the ports 6653 and 6633."
             ),
         ),
     ] = None,
