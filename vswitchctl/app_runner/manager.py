@@ -77,7 +77,7 @@ def _run(manager: AppManager, options: Options) -> None:
     recorder.serve(served)
     web_server.serve(web_socket, contexts.values())
     for address in served:
-        if address.startswith("tcp:") and not sandbox.is_inside():
+        if address.startswith("tcp:") and sandbox.warns_of_host():
             LOG.warning("warning: %s", LOCAL_PORT_WARNING)
         LOG.info("waiting for the bridges that have the key 'controller: %s'", address)
     report_if_asked(manager)

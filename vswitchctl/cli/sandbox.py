@@ -23,16 +23,27 @@ def sandbox(
     name: Annotated[
         str, typer.Option("--name", metavar="NAME", help="Another name gives you a separate sandbox.")
     ] = "default",
+    publish: Annotated[
+        list[int] | None,
+        typer.Option(
+            "--publish",
+            metavar="PORT",
+            min=1,
+            max=65535,
+            help="Let your browser reach this TCP port of the sandbox. You can repeat the option.",
+        ),
+    ] = None,
 ) -> None:
     """Open a private lab that needs no root.
 
-    The sandbox has its own daemon, Open vSwitch and network, but no VMs, cluster or way to the outside. Its
-    programs can read and change your files as usual. Run the command again in another terminal to join it.
-    When the last of these commands ends, so do all topologies and processes in the sandbox.
+    The sandbox has its own daemon, Open vSwitch, network and /tmp, but no VMs, cluster or way to the outside.
+    Mininet and 'sudo' work there, and programs can read and change your files as usual. Run the command again
+    in another terminal to join it. When the last of these commands ends, so do all topologies and processes
+    in the sandbox.
     """
     from vswitchctl.sandbox.session import enter_command
 
     if is_inside():
         raise UserError("you are already in a sandbox", "run your command directly, or leave with 'exit'")
-    words = [*enter_command(name), *(command or [os.environ.get("SHELL") or "sh"])]
+    words = [*enter_command(name, publish or ()), *(command or [os.environ.get("SHELL") or "sh"])]
     os.execv(words[0], words)  # noqa: S606

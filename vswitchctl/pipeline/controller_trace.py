@@ -24,7 +24,8 @@ _MAX_HASHES = 256
 
 _REASONS = {
     "Nonexistent output port": "the output port does not exist",
-    "skipping output to input port": "the output port is the input port, which needs the port IN_PORT",
+    "skipping output to input port": "the flow that matches sends the packet back out of its input port, "
+    "which a switch refuses unless the action names IN_PORT. Check that flow's port and priority",
     "OFPPC_NO_FWD": "the controller has blocked the output port",
     "no live bucket": "the group has no live bucket",
     "Translation failed": "the lookups in its tables do not end",

@@ -15,7 +15,12 @@ DIRECTORY: Final = Path("/run/vswitchctl-sandbox")
 INNER_ADDRESS: Final = "\0vswitchctl-sandbox"
 """The init process publishes ports for the clients of this abstract socket in the sandbox's network."""
 
+SESSION_PREFIX: Final = "vswitchctl-sandbox"
+"""The abstract sockets at which sessions join, in the host's network, have names that begin like this."""
+
 MAX_MESSAGE_BYTES: Final = 4096
+
+DISPLAY_PREFIX: Final = b":"
 
 OTHERS_REMAIN: Final = b"others remain"
 """The init process says this to a session that leaves, unless it was the last."""
@@ -27,12 +32,34 @@ def is_inside() -> bool:
     return DIRECTORY.exists()
 
 
+def warns_of_host() -> bool:
+    """Return whether to warn of what belongs to the host, such as its clock and the users of its ports.
+
+    A sandbox has its own ports, and its user can neither see nor mend the rest.
+    """
+    return not is_inside()
+
+
+def is_in_use() -> bool:
+    """Return whether this process runs in a sandbox, or any user of this host has one."""
+    return is_inside() or b" @%b/" % SESSION_PREFIX.encode() in Path("/proc/net/unix").read_bytes()
+
+
 def request_port(connection: socket.socket, port: int) -> int:
     """Return the port of the host's loopback address that leads to `port` while the connection is open."""
-    connection.send(str(port).encode())
+    return _request(connection, b"%d" % port, f"open port {port} outside the sandbox")
+
+
+def request_display(connection: socket.socket, display: int) -> None:
+    """Make the host's X display 'localhost:N' the sandbox's ':N' while the connection is open."""
+    _request(connection, DISPLAY_PREFIX + b"%d" % display, f"open the display {display} in the sandbox")
+
+
+def _request(connection: socket.socket, request: bytes, action: str) -> int:
+    connection.send(request)
     reply = connection.recv(MAX_MESSAGE_BYTES)
     if not reply.isdigit():
-        raise UserError(f"cannot open port {port} outside the sandbox: {reply.decode() or 'it has ended'}")
+        raise UserError(f"cannot {action}: {reply.decode() or 'it has ended'}")
     return int(reply)
 
 

@@ -1,4 +1,4 @@
-"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME COMMAND...
+"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME PORTS COMMAND...
 
 Only a child can enter a PID namespace, so this process stays and stands in for the command.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -42,7 +43,7 @@ _SI_KERNEL: Final = 0x80  # From asm-generic/siginfo.h.
 _SIGNAL_EXIT: Final = 128
 
 
-def run(name: str, command: list[str]) -> int:
+def run(name: str, ports: list[int], command: list[str]) -> int:
     """Return the command's exit code as a shell would."""
     directory = Path.cwd()
     with Session(name) as session:
@@ -55,12 +56,22 @@ def run(name: str, command: list[str]) -> int:
                 "change to one of your own directories",
             ) from error
         ignore_user_changes()
+        _relay_display(session)
         _set_environment()
+        for port in ports:
+            url = f"http://127.0.0.1:{session.publish(port)}"
+            sys.stderr.write(f"note: outside the sandbox, only you can reach its port {port}, at {url}\n")
         _start_daemon()
         code = _run_child(command)
-    if session.kept_files:
-        sys.stderr.write(f"note: the files from the sandbox's /tmp are now in {session.kept_files}\n")
     return code if code >= 0 else _SIGNAL_EXIT - code
+
+
+def _relay_display(session: Session) -> None:
+    """Keep the number of a display from `ssh -X`, under which sshd has stored its cookie."""
+    forwarded = re.fullmatch(r"(?:localhost|127\.0\.0\.1)(:(\d{1,4})(\.\d+)?)", os.environ.get("DISPLAY", ""))
+    if forwarded:
+        session.relay_display(int(forwarded[2]))
+        os.environ["DISPLAY"] = forwarded[1]
 
 
 def _set_environment() -> None:
@@ -75,6 +86,7 @@ def _set_environment() -> None:
         os.environ.pop(variable, None)
     os.environ["PATH"] = os.pathsep.join((str(PROGRAMS), *os.get_exec_path(), "/usr/sbin", "/sbin"))
     os.environ["debian_chroot"] = "sandbox"  # noqa: SIM112 - The prompts of Debian and Ubuntu show it.
+    os.environ["QT_X11_NO_MITSHM"] = "1"  # The X server cannot see the sandbox's shared memory.
     if SPARE_HOME.exists():
         os.environ["HOME"] = str(SPARE_HOME)
 
@@ -125,7 +137,8 @@ def _has_terminal() -> bool:
 
 if __name__ == "__main__":
     try:
-        sys.exit(run(sys.argv[1], sys.argv[2:]))
+        published = [int(port) for port in sys.argv[2].split(",") if port]
+        sys.exit(run(sys.argv[1], published, sys.argv[3:]))
     except (VswitchctlError, OSError) as failure:
         sys.exit(f"error: {failure}")
     except KeyboardInterrupt:

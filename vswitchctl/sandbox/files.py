@@ -29,8 +29,6 @@ def mount_private_files() -> None:
     for directory in _HIDDEN:
         if Path(directory).is_dir():
             mount("tmpfs", directory, "tmpfs", "mode=755")
-    if Path("/dev/shm").is_dir():  # noqa: S108
-        mount("tmpfs", "/dev/shm", "tmpfs")  # noqa: S108
     _hide_app_sockets()
     _hide_cluster_sockets()
 

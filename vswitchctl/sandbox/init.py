@@ -12,15 +12,16 @@ import signal
 import socket
 import struct
 import sys
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 from threading import Lock, Thread
 from typing import Final, NoReturn
 
 from vswitchctl.drivers import syscalls
 from vswitchctl.runtime.file_limit import raise_file_limit
-from vswitchctl.runtime.sandbox import INNER_ADDRESS, MAX_MESSAGE_BYTES, OTHERS_REMAIN
+from vswitchctl.runtime.sandbox import DISPLAY_PREFIX, INNER_ADDRESS, MAX_MESSAGE_BYTES, OTHERS_REMAIN
 from vswitchctl.runtime.socket_peer import peer_uid
+from vswitchctl.sandbox.displays import Displays
 from vswitchctl.sandbox.files import mount_private_files
 from vswitchctl.sandbox.ports import HostPorts
 from vswitchctl.sandbox.private_tmp import PrivateTmp
@@ -69,6 +70,7 @@ def _create_namespaces() -> _Server:
 class _Server:
     def __init__(self, ports: HostPorts, tmp: PrivateTmp) -> None:
         self._ports = ports
+        self._displays = Displays(ports)
         self._tmp = tmp
         self._descriptors = [syscalls.pidfd_open(os.getpid()), os.open("/run", os.O_PATH)]
         self._sessions = 0
@@ -92,7 +94,7 @@ class _Server:
     def _serve_session(self, connection: socket.socket) -> None:
         with suppress(OSError):  # The session was killed.
             socket.send_fds(connection, [b"welcome"], self._descriptors)
-            self._publish_ports(connection)
+            self._answer_requests(connection)
         with self._lock:
             self._sessions -= 1
             if not self._sessions:
@@ -115,17 +117,22 @@ class _Server:
 
     def _serve_program(self, connection: socket.socket) -> None:
         with connection, suppress(OSError):
-            self._publish_ports(connection)
+            self._answer_requests(connection)
 
-    def _publish_ports(self, connection: socket.socket) -> None:
-        """Answer `request_port`, and keep those ports open until the other end leaves."""
+    def _answer_requests(self, connection: socket.socket) -> None:
+        """Answer `request_port` and `request_display`, and keep those relays until the other end leaves."""
         with ExitStack() as published:
             while request := connection.recv(MAX_MESSAGE_BYTES):
                 try:
-                    reply = str(published.enter_context(self._ports.publishing(int(request))))
+                    reply = str(published.enter_context(self._open_relay(request)))
                 except (OSError, OverflowError, ValueError) as error:
                     reply = str(error)
                 connection.send(reply.encode())
+
+    def _open_relay(self, request: bytes) -> AbstractContextManager[int]:
+        if request.startswith(DISPLAY_PREFIX):
+            return self._displays.relaying(int(request.removeprefix(DISPLAY_PREFIX)))
+        return self._ports.publishing(int(request))
 
 
 if __name__ == "__main__":

@@ -35,6 +35,10 @@ class HostPorts:
             finally:
                 listener.shutdown(socket.SHUT_RDWR)
 
+    def connect(self, port: int) -> socket.socket:
+        """Connect to a port of the host's loopback address."""
+        return self._on_host.submit(socket.create_connection, ("localhost", port)).result()
+
     def _accept(self, listener: socket.socket, port: int) -> None:
         with suppress(OSError):  # The listener was shut down.
             while True:
@@ -57,15 +61,21 @@ def _listen(port: int) -> socket.socket:
 
 def _relay(client: socket.socket, port: int) -> None:
     with client, suppress(OSError), socket.create_connection((LOOPBACK, port)) as server:
-        replies = Thread(target=_copy, args=(server, client), daemon=True)
-        replies.start()
-        _copy(client, server)
-        replies.join()
+        exchange(client, server)
+
+
+def exchange(client: socket.socket, server: socket.socket) -> None:
+    """Copy in both directions until both have ended."""
+    replies = Thread(target=_copy, args=(server, client), daemon=True)
+    replies.start()
+    _copy(client, server)
+    replies.join()
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
     with suppress(OSError):  # The other end learns of a reset from the shutdown.
-        target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if target.family != socket.AF_UNIX:
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(_CHUNK_BYTES):
             target.sendall(data)
     with suppress(OSError):

@@ -25,6 +25,9 @@ _PREFIX: Final = "vswitchctl-lab-"
 _NOT_LINKED: Final = (f"{_PREFIX}*", "tmux-*", "vconn*", "vlogs*", "*.out", "*.log")
 """A lab would write through such a link. Mininet takes the last four for its own (mininet/clean.py)."""
 
+_CONTROLLER_LOG: Final = "c[0-9].log"
+"""Each run of Mininet writes this file, which alone is no reason to keep the directory."""
+
 
 def as_seen_inside(path: Path) -> Path:
     """Return the path at which a sandbox has one of the host's files."""
@@ -39,7 +42,6 @@ class PrivateTmp:
         self._directory = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self._host))
         mount(str(self._directory), str(TMP), flags=MS_BIND)
         X_SOCKETS.mkdir()
-        self.link_host_files()
 
     def link_host_files(self) -> None:
         """Link the files that the host has now, unless the lab has its own of the same name."""
@@ -60,7 +62,7 @@ class PrivateTmp:
 
 def _link_entries(source: Path, directory: Path) -> None:
     for link in _list_links(directory):
-        if not link.exists():
+        if not os.access(link, os.F_OK):
             link.unlink()
     for entry in source.iterdir():
         is_usable = os.access(entry, os.R_OK) or os.access(entry, os.X_OK)
@@ -79,6 +81,6 @@ def _has_content(directory: Path) -> bool:
     for parent, _, names in os.walk(directory):
         for name in names:
             file = Path(parent, name)
-            if not file.is_symlink() and file.stat().st_size:
+            if not file.is_symlink() and not fnmatch(name, _CONTROLLER_LOG) and file.stat().st_size:
                 return True
     return False

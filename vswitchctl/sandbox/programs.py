@@ -18,6 +18,15 @@ PROGRAMS: Final = Path("/usr/local/sbin")
 
 _SCRIPTS: Final = Path(__file__).with_name("scripts")
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_ALWAYS_SUPPLIED: Final = ("sudo", "xhost")
+
+_APP: Final = (sys.executable, "-P", "-m", "vswitchctl.cli.main", "app")
+_SUBSTITUTES: Final = {
+    "controller": ("ovs-testcontroller",),
+    "ryu": _APP,
+    "ryu-manager": (*_APP, "run"),
+}
+"""Mininet runs these programs, which Debian lacks. One that is installed gets no substitute."""
 
 
 def install_programs() -> None:
@@ -40,14 +49,13 @@ def install_programs() -> None:
 def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each script. It finds the program that it stands for in `$original`."""
     for script in _SCRIPTS.iterdir():
-        variables = {
-            "original": shutil.which(script.name, path=search_path) or "",
-            "python": sys.executable,
-            "system_path": _SYSTEM_PATH,
-        }
-        settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
-        yield script.name, f"#!/bin/sh\n{settings}{script.read_text()}"
-    # Mininet's class Controller runs the reference controller, which Debian lacks. Both take 'ptcp:PORT'.
-    for name, substitute in (("controller", "ovs-testcontroller"), ("python", "python3")):
-        if shutil.which(substitute, path=search_path) and not shutil.which(name, path=_SYSTEM_PATH):
-            yield name, f'#!/bin/sh\nexec {substitute} "$@"\n'
+        original = shutil.which(script.name, path=search_path) or ""
+        if original or script.name in _ALWAYS_SUPPLIED:
+            variables = {"original": original, "python": sys.executable, "system_path": _SYSTEM_PATH}
+            settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
+            yield script.name, f"#!/bin/sh\n{settings}{script.read_text()}"
+    for name, command in _SUBSTITUTES.items():
+        if shutil.which(command[0], path=search_path) and not shutil.which(name, path=search_path):
+            yield name, f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n'
+    if not shutil.which("python", path=_SYSTEM_PATH):  # That of a virtual environment would lack Mininet.
+        yield "python", '#!/bin/sh\nexec python3 "$@"\n'

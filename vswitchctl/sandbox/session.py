@@ -10,12 +10,19 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
 from vswitchctl.errors import Conflict, Unreachable, UserError
-from vswitchctl.runtime.sandbox import MAX_MESSAGE_BYTES, OTHERS_REMAIN, request_port
+from vswitchctl.runtime.sandbox import (
+    MAX_MESSAGE_BYTES,
+    OTHERS_REMAIN,
+    SESSION_PREFIX,
+    request_display,
+    request_port,
+)
 from vswitchctl.runtime.socket_peer import peer_uid
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.sandbox.requirements import PACKAGED_INIT, require_tun
@@ -26,9 +33,9 @@ _RETRY_INTERVAL: Final = 0.05
 _OTHER_NAME: Final = "choose another name with --name"
 
 
-def enter_command(name: str) -> list[str]:
-    """Return the words that run a following command in a sandbox."""
-    return [sys.executable, "-P", "-m", "vswitchctl.sandbox.enter", name]
+def enter_command(name: str, ports: Iterable[int] = ()) -> list[str]:
+    """Return the words that run a following command in a sandbox, and publish some ports meanwhile."""
+    return [sys.executable, "-P", "-m", "vswitchctl.sandbox.enter", name, ",".join(map(str, ports))]
 
 
 class Session:
@@ -40,11 +47,9 @@ class Session:
                 f"{name!r} cannot be the name of a sandbox", "use 1 to 64 letters, digits, '.', '_' or '-'"
             )
         self.name = name
-        self.kept_files = ""
-        """After the last session, this is the host's directory with what the lab has written to /tmp."""
         self._ports: dict[int, int] = {}
         # An abstract socket leaves no file. It has no permissions, so both ends check the other's user.
-        self._address = f"\0vswitchctl-sandbox/{os.geteuid()}/{name}"
+        self._address = f"\0{SESSION_PREFIX}/{os.geteuid()}/{name}"
         deadline = time.monotonic() + TIMEOUT
         while not self._try_to_join():
             if time.monotonic() > deadline:
@@ -60,7 +65,10 @@ class Session:
             self._connection.shutdown(socket.SHUT_WR)
             farewell = self._connection.recv(MAX_MESSAGE_BYTES)
             if farewell != OTHERS_REMAIN:
-                self.kept_files = os.fsdecode(farewell)
+                if farewell:
+                    sys.stderr.write(
+                        f"note: the files from the sandbox's /tmp are now in {os.fsdecode(farewell)}\n"
+                    )
                 ending = select.poll()
                 ending.register(self.init, select.POLLIN)
                 ending.poll(TIMEOUT * 1000)
@@ -76,6 +84,9 @@ class Session:
         if port not in self._ports:
             self._ports[port] = request_port(self._connection, port)
         return self._ports[port]
+
+    def relay_display(self, display: int) -> None:
+        request_display(self._connection, display)
 
     def _try_to_join(self) -> bool:
         """Return False if the sandbox is just being created or is ending."""

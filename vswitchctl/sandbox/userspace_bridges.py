@@ -34,13 +34,17 @@ def complete_checksums() -> None:
     """Turn off the offload in all of the sandbox's namespaces, because a port's other end can be in any."""
     own = Path("/proc/1/ns/net").stat().st_ino
     for namespace in _open_namespaces():
-        setns(namespace)
-        is_own = os.fstat(namespace).st_ino == own
-        with socket.socket() as control:
-            for _, device in socket.if_nameindex():
-                with suppress(OSError):  # The device is gone, or has no offload.
-                    if device != "lo" and not (is_own and _has_owner(device)):
-                        set_tx_checksum(control.fileno(), device, on=False)
+        with suppress(OSError):  # A file in /run/netns can outlast its namespace.
+            setns(namespace)
+            _turn_off_offloads(spare_managed=os.fstat(namespace).st_ino == own)
+
+
+def _turn_off_offloads(*, spare_managed: bool) -> None:
+    with socket.socket() as control:
+        for _, device in socket.if_nameindex():
+            with suppress(OSError):  # The device is gone, or has no offload.
+                if device != "lo" and not (spare_managed and _has_owner(device)):
+                    set_tx_checksum(control.fileno(), device, on=False)
 
 
 def _open_namespaces() -> Iterator[int]:
