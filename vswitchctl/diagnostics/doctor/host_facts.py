@@ -21,8 +21,9 @@ import vswitchctl
 from vswitchctl.cluster.daemons.ports import is_absent
 from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
+from vswitchctl.drivers.netlink.neighbours import read_cache_limit
 from vswitchctl.model.identifiers import split_socket_address
-from vswitchctl.model.state.host_facts import FileFact, KernelFacts
+from vswitchctl.model.state.host_facts import NEIGHBOUR_LIMIT, TERMINAL_LIMIT, FileFact, KernelFacts
 from vswitchctl.runtime import sandbox
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.settings import Settings
@@ -60,7 +61,8 @@ If the struct is filled with zeros, adjtimex(2) reads the clock's state without 
 def kernel_facts(*, with_modules: bool = True) -> KernelFacts:
     """Read the kernel's modules, clock and settings. Raise OSError if /proc cannot be read.
 
-    The search for modules that are not loaded is slow, so it is skipped without `with_modules`.
+    The search for modules that are not loaded is slow, so it is skipped without `with_modules`, as are the
+    limits that only `doctor` judges.
     """
     loaded = frozenset(name for name in MODULES if Path("/sys/module", name).is_dir())
     found = (*_list_installed_modules(), *_list_built_in_modules()) if with_modules else ()
@@ -72,6 +74,7 @@ def kernel_facts(*, with_modules: bool = True) -> KernelFacts:
         now=time.time(),
         built=Path(vswitchctl.__file__).stat().st_mtime,
         sysctls=_read_sysctls(),
+        shared_limits=_read_shared_limits() if with_modules and sandbox.is_in_use() else {},
         connections=_read_conntrack_usage(),
         missing_helper_modules=missing_helper_modules() if with_modules else frozenset(),
     )
@@ -103,7 +106,7 @@ def _is_clock_synchronised() -> bool | None:
 
     The marker file of systemd-timesyncd is checked first, and the kernel is queried if the file is missing.
     """
-    if sandbox.is_inside():  # Its user can neither see that file nor set the clock.
+    if not sandbox.warns_of_host():
         return None
     if Path("/run/systemd/timesync/synchronized").exists():
         return True
@@ -115,6 +118,10 @@ def _is_clock_synchronised() -> bool | None:
 def _read_sysctls() -> dict[str, str]:
     values = {name: _read_sysctl(name) for name in SYSCTLS}
     return without_none(values)
+
+
+def _read_shared_limits() -> dict[str, int]:
+    return {NEIGHBOUR_LIMIT: read_cache_limit(), TERMINAL_LIMIT: int(_read_sysctl(TERMINAL_LIMIT) or 0)}
 
 
 def _read_sysctl(name: str) -> str | None:

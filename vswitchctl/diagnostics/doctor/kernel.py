@@ -10,9 +10,10 @@ from vswitchctl.diagnostics.doctor.switch import check_connection_table
 from vswitchctl.drivers.capabilities import NETWORK_CAPABILITIES
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.state.host_facts import HostFacts, KernelFacts
+from vswitchctl.model.state.host_facts import NEIGHBOUR_LIMIT, TERMINAL_LIMIT, HostFacts, KernelFacts
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import Health
+from vswitchctl.shell_words import shell_command
 
 CAPABILITIES = {"CAP_DAC_OVERRIDE": 1, **NETWORK_CAPABILITIES}
 """The daemon's systemd unit grants these capabilities. The bit numbers are from linux/capability.h."""
@@ -24,6 +25,9 @@ RP_FILTER_STRICT = "1"
 The kernel then drops a packet if the route back to its source uses another device.
 """
 
+LIMITS_FOR_LABS = {NEIGHBOUR_LIMIT: 16384, TERMINAL_LIMIT: 20000}
+"""Mininet raises the limits to these values if it runs as the host's root (fixLimits in mininet/util.py)."""
+
 _fault = partial(Fault, area="kernel")
 
 
@@ -34,6 +38,7 @@ def find_faults(facts: HostFacts) -> Iterator[Fault]:
     yield _check_capabilities(kernel)
     yield _check_clock(kernel)
     yield from _check_sysctls(facts)
+    yield from _check_shared_limits(kernel)
     uses_kernel_datapath = any((bridge.datapath or "system") == "system" for bridge in facts.switch.bridges)
     if kernel.connections is not None and uses_kernel_datapath:
         used, maximum = kernel.connections
@@ -151,3 +156,20 @@ def _check_sysctls(facts: HostFacts) -> Iterator[Fault]:
         yield _fault(
             check="sysctls", severity=Health.OK, reason="no sysctl setting interferes with the networks"
         )
+
+
+def _check_shared_limits(kernel: KernelFacts) -> Iterator[Fault]:
+    low = {name: value for name, value in kernel.shared_limits.items() if value < LIMITS_FOR_LABS[name]}
+    if low:
+        values = ", ".join(f"{name} = {value}" for name, value in low.items())
+        settings = [f"{name}={LIMITS_FOR_LABS[name]}" for name in low]
+        yield _fault(
+            check="sandboxes",
+            severity=Health.DEGRADED,
+            reason=f"large labs can exhaust limits that all sandboxes share with the host: {values}",
+            remedy=f"install the package, or let an administrator run '{shell_command('sysctl', *settings)}' "
+            "and save that in /etc/sysctl.d",
+            concern=concerning("sandboxes", *low),
+        )
+    elif kernel.shared_limits:
+        yield _fault(check="sandboxes", severity=Health.OK, reason="the kernel's limits allow many labs")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
+import sys
 from collections.abc import Collection
 from contextlib import closing
 from ipaddress import ip_address
@@ -21,6 +22,10 @@ NEIGHBOUR: Final = struct.Struct("=BxxxiHBB")
 """The family, ifindex, state, flags and type in `struct ndmsg` of linux/neighbour.h."""
 
 NDA: Final = attribute_numbers(ndmsg)
+
+# These are `struct ndtmsg` and one of its attributes, from linux/neighbour.h.
+_TABLE: Final = struct.Struct("=Bxxx")
+_NDTA_THRESH3: Final = 4
 
 
 def list_neighbours(channel: Channel, family: int) -> list[bytes]:
@@ -77,3 +82,15 @@ def forget_neighbours(device: str, addresses: Collection[str]) -> None:
         for error in channel.run(deletions):
             if error is not None and error.errno != errno.ENOENT:  # The entry may just have expired.
                 raise error
+
+
+def read_cache_limit() -> int:
+    """Return how many IPv4 entries all namespaces can have together. Raises ApplyError.
+
+    That is the sysctl gc_thresh3, whose file only the host's first namespace has.
+    """
+    body = _TABLE.pack(socket.AF_INET)
+    header = HEADER.pack(HEADER.size + len(body), rtnl.RTM_GETNEIGHTBL, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    with closing(Channel(0)) as channel:
+        table = channel.dump_by(header + body)[0]  # The parameters of the devices follow it.
+    return int.from_bytes(attributes(table, _TABLE.size)[_NDTA_THRESH3], sys.byteorder)

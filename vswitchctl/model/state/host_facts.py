@@ -156,6 +156,10 @@ class CertificateFact:
     starts: float = 0.0
 
 
+NEIGHBOUR_LIMIT = "net.ipv4.neigh.default.gc_thresh3"
+TERMINAL_LIMIT = "kernel.pty.max"
+
+
 @dataclass(frozen=True, slots=True)
 class KernelFacts:
     """The state of the host's kernel and clock.
@@ -166,6 +170,7 @@ class KernelFacts:
     - `now` is the current time, and `built` is the modification time of the program, both in seconds since
       1970. The clock is wrong if `now` is earlier than `built`.
     - `sysctls` maps sysctl names to their values.
+    - `shared_limits` has the sysctls that limit all sandboxes together, if there are any sandboxes.
     - `connections` is the current and the maximum size of the kernel's conntrack table.
     """
 
@@ -178,6 +183,7 @@ class KernelFacts:
     sysctls: Mapping[str, str] = field(default_factory=dict)
     connections: _SizeAndLimit | None = None
     missing_helper_modules: frozenset[str] = frozenset()
+    shared_limits: Mapping[str, int] = field(default_factory=dict)
 
 
 Device = tuple[str, str]
