@@ -23,7 +23,7 @@ from tests.support.paths import ROOT
 from tests.support.vms.domain import guest_files
 from vswitchctl.runtime.time_scale import scaled
 
-TUTORIALS = ("first-network", "first-vm", "three-hosts", "fat-tree", "from-mininet")
+TUTORIALS = ("first-network", "first-vm", "three-hosts", "fat-tree", "from-mininet", "mininet-course")
 
 TUTORIAL_TIMEOUT = scaled(280)
 
