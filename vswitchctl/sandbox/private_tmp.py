@@ -26,7 +26,7 @@ _NOT_LINKED: Final = (f"{_PREFIX}*", "tmux-*", "vconn*", "vlogs*", "*.out", "*.l
 """A lab would write through such a link. Mininet takes the last four for its own (mininet/clean.py)."""
 
 _CONTROLLER_LOG: Final = "c[0-9].log"
-"""Each run of Mininet writes this file, which alone is no reason to keep the directory."""
+"""Each run of Mininet writes this file, so it does not count as a result."""
 
 
 def as_seen_inside(path: Path) -> Path:

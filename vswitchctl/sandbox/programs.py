@@ -30,7 +30,7 @@ _SUBSTITUTES: Final = {
 
 
 def install_programs() -> None:
-    """Cover the directory with one that has the scripts and the host's own programs."""
+    """Cover the directory with a tmpfs that has the scripts, and links to the host's own programs."""
     if not PROGRAMS.is_dir():
         return
     host_programs = keep_host_directory(PROGRAMS)
