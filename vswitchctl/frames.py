@@ -121,6 +121,16 @@ def echo_request(version: int, identifier: int, sequence: int, payload: bytes) -
     return header + bytes(icmpv6.echo(identifier, sequence, payload).serialize())
 
 
+def echo_frame(sender: Station, receiver: Station, token: int, size: int) -> bytes:
+    """Return an echo request whose header and data have the token, in an IP packet of `size` bytes."""
+    identifier, sequence = divmod(token, 0x10000)
+    if len(sender.ip) == 4:
+        echo = icmp.echo(identifier, sequence, token.to_bytes(4).ljust(size - 28, b"\0"))
+        return _ip_frame(sender, receiver, IPPROTO_ICMP, icmp.icmp(icmp.ICMP_ECHO_REQUEST, data=echo))
+    echo = icmpv6.echo(identifier, sequence, token.to_bytes(4).ljust(size - 48, b"\0"))
+    return _ip_frame(sender, receiver, IPPROTO_ICMPV6, icmpv6.icmpv6(icmpv6.ICMPV6_ECHO_REQUEST, data=echo))
+
+
 def _arp_packet(opcode: int, sender: Station, target: Station) -> bytes:
     addresses = sender.mac.hex(":"), _format_ip(sender.ip), target.mac.hex(":"), _format_ip(target.ip)
     return _serialize(arp.arp_ip(opcode, *addresses))

@@ -46,6 +46,7 @@ NOT_APPLIED = {
 BORROWED = {
     "apply-a-change": ("web-acl",),
     "first-site": ("office-nat",),
+    "send-a-probe": ("web-acl",),
     "trace-a-packet": ("first-network", "web-acl"),
     "troubleshoot": ("first-network",),
     "use-the-command-line": ("first-network", "two-tenants"),

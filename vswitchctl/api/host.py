@@ -28,6 +28,8 @@ from vswitchctl.diagnostics.health.problem_monitor import ProblemMonitor
 from vswitchctl.diagnostics.inventory.mac_table import MacTableService
 from vswitchctl.diagnostics.inventory.observed import ObservedService
 from vswitchctl.diagnostics.inventory.protections import ProtectionService
+from vswitchctl.diagnostics.probing.local_host import LocalProbes
+from vswitchctl.diagnostics.probing.service import ProbeService
 from vswitchctl.diagnostics.telemetry.collector import Collector
 from vswitchctl.diagnostics.telemetry.instruments import Instruments
 from vswitchctl.diagnostics.telemetry.rates import CounterService
@@ -35,6 +37,7 @@ from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.diagnostics.tracing.dns_names import look_up_here
 from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
+from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.diagnostics.verification.ping_service import PingService
@@ -74,7 +77,7 @@ class Host:
     VswitchctlError.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - Each statement creates one capability.
         self,
         *,
         name: str,
@@ -170,7 +173,9 @@ class Host:
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.captures = CaptureService(loop, store, local_store, peers)
-        self.pings = PingService(store, local_store, peers, self.mac_table)
+        trace = partial(trace_any_source, trace=self.traces.trace, read=store.read, host=loop.host)
+        self.probes = ProbeService(trace, LocalProbes(loop, self.flows.names), local_store, peers)
+        self.pings = PingService(store, local_store, peers, self.mac_table, self.probes.ping)
         # `outgoing` sends the connections of migrating VMs to their new hosts.
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)
         self.traffic = TrafficService(local_store.read, self.conntrack.connections, self.live_drops.recent)

@@ -11,7 +11,7 @@ from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json
 from vswitchctl.cli.trace_live import EXIT_BLOCKED, watch
 from vswitchctl.cli.trace_source import find_source
-from vswitchctl.cli.trace_text import print_flows, print_stages
+from vswitchctl.cli.trace_text import print_flows, print_probe, print_stages
 from vswitchctl.errors import NotFound, UserError
 
 if TYPE_CHECKING:
@@ -128,6 +128,7 @@ def trace(
             ),
         ),
     ] = "",
+    send: Annotated[bool, typer.Option("--send", help="Also send the real packet from FROM's port.")] = False,
     live: Annotated[
         bool,
         typer.Option("--live", help="Show the real packets that are being dropped now, and the reasons."),
@@ -177,14 +178,15 @@ def trace(
 ) -> None:
     """Show whether a packet and its reply would arrive, and which rule decides.
 
-    The command prints one line for each stage of the packet's path, and then the verdict. It does not send
-    the packet. However, it looks up a DNS name as the source would, so a rule for that name then allows the
-    addresses in the reply.
+    The command prints one line for each stage of the packet's path, and then the verdict. It sends the
+    packet only with --send. However, it looks up a DNS name as the source would, so a rule for that name then
+    allows the addresses in the reply.
 
     The exit code is 2 if the packet or its reply is dropped. The exit code is also 2 if a network fault would
     cause the loss of the packet or its reply. An example of a network fault is an uplink that has no carrier.
     With --live, the exit code is 2 if any packet was dropped. The exit code is 1 if the trace cannot follow
-    the packet, for example through the action NORMAL of another program's flow.
+    the packet, for example through the action NORMAL of another program's flow. With --send, it is 2 if
+    the packet is refused or gets no answer, and 1 if it could not be sent or observed.
     """
     from vswitchctl.model.views.trace import TraceRequest
 
@@ -215,13 +217,17 @@ def trace(
         connection=connection,
     )
     with context.client(ctx, host) as client:
-        view = _trace(client, request)
+        view = _trace(client, request, send)
     if json:
         print_json(view)
     elif verbose:
         print_flows(view)
     else:
-        print_stages(view)
+        print_stages(view, offers_send=not send and protocol in ("tcp", "icmp"))
+    if view.probe and not json:
+        print_probe(view.probe)
+    if view.probe and (view.delivered or view.probe.outcome != "not-sent"):
+        raise typer.Exit({"answered": 0, "unknown": 1, "not-sent": 1}.get(view.probe.outcome, EXIT_BLOCKED))
     last_path = view.obstacle or view.back or view.forth
     if view.uncertain or last_path.verdict == "unknown":
         raise typer.Exit(1)
@@ -229,12 +235,13 @@ def trace(
         raise typer.Exit(EXIT_BLOCKED)
 
 
-def _trace(client: Client, request: TraceRequest) -> TraceView:
+def _trace(client: Client, request: TraceRequest, send: bool) -> TraceView:
     """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
     from vswitchctl.model.views.trace import TraceView
 
+    path = "/probes" if send else "/trace"
     try:
-        return client.one("POST", "/trace", TraceView, request)
+        return client.one("POST", path, TraceView, request)
     except NotFound:
         found = find_source(client, request.source, request.packet)
         if found is None:
@@ -242,7 +249,7 @@ def _trace(client: Client, request: TraceRequest) -> TraceView:
     if request.version not in (None, found.version):
         raise UserError(f"the source {request.source} is not an IPv{request.version} address", "omit --ip")
     update = {"source": found.endpoint, "packet": found.packet, "version": found.version}
-    return client.one("POST", "/trace", TraceView, request.model_copy(update=update))
+    return client.one("POST", path, TraceView, request.model_copy(update=update))
 
 
 def _watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
@@ -277,6 +284,7 @@ def _select_protocol(
 
 SINGLE_PACKET_OPTIONS = (
     "tcp", "udp", "sctp", "icmp", "frame", "version", "size", "established", "ct_state", "connection",
+    "send",
 )  # fmt: skip
 """The options that describe a single packet to trace, and therefore cannot be combined with --live."""
 

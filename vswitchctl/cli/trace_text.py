@@ -10,6 +10,7 @@ from vswitchctl.cli.trace_prediction import describe_prediction
 from vswitchctl.runtime.app_lines import describe_lines
 
 if TYPE_CHECKING:
+    from vswitchctl.model.views.probe import ProbeResult
     from vswitchctl.model.views.trace import Hop, Stage, TracedPath, TraceView
 
 COLUMNS: Final = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
@@ -31,7 +32,7 @@ Unlisted stages are shown by their internal name.
 LABEL_WIDTH: Final = max(map(len, LABELS.values()))
 
 
-def print_stages(view: TraceView) -> None:
+def print_stages(view: TraceView, *, offers_send: bool = False) -> None:
     """Print each processing stage of a traced packet, and then whether the packet arrives.
 
     The stages of the reply packet are listed only if the reply does not arrive.
@@ -54,7 +55,16 @@ def print_stages(view: TraceView) -> None:
     lines += [_line(label, text) for label, text in describe_prediction(view)]
     if view.forth.note:
         lines.append(_line("note", view.forth.note))
+    is_from_endpoint = ":" in view.source
+    is_controlled = any(hop.table.isdecimal() for hop in view.forth.hops)
+    if offers_send and view.delivered and is_from_endpoint and not is_controlled:
+        lines.append(_line("not sent", "to see what the destination does with a real packet, add --send"))
     print_lines((*lines, *_hint_lines(view), *_history_lines(view), "", view.sentence))
+
+
+def print_probe(probe: ProbeResult) -> None:
+    print_lines(("", *(_line("sent", text) for text in probe.observations)))
+    print_lines(("", probe.sentence) if probe.observations else (probe.sentence,))
 
 
 def _hint_lines(view: TraceView) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -9,11 +10,13 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import error_line, print_json, progress, warning_line
+from vswitchctl.errors import UserError
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.runtime.plurals import counted
 
 if TYPE_CHECKING:
     from vswitchctl.api_client.client import Client
+    from vswitchctl.model.views.objects import InterfaceView
     from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 
 MAX_DIFFERENCES = 40
@@ -47,6 +50,7 @@ def verify(
             "--probe", help="Also send real packets from inside the namespaces. This option needs root."
         ),
     ] = False,
+    vms: Annotated[bool, typer.Option("--vms", help="With --probe, also probe from and to VMs.")] = False,
     limit: Annotated[
         int,
         typer.Option(
@@ -77,11 +81,13 @@ def verify(
     from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
     from vswitchctl.model.views.verify import VerifyRequest
 
+    if vms and not probe:
+        raise UserError("--vms works only together with --probe", "add --probe")
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
     with context.client(ctx) as client:
         view = _run_verification(client, request)
         if probe:
-            view = _add_probe_results(client, view, request)
+            view = _add_probe_results(ctx, client, view, request, vms)
         mirror_lines = _mirror_lines(client, view) if view.mirror_ports else []
     if json:
         print_json(view)
@@ -141,17 +147,35 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
     ]
 
 
-def _add_probe_results(client: Client, view: VerifyView, request: VerifyRequest) -> VerifyView:
+def _add_probe_results(
+    ctx: typer.Context, client: Client, view: VerifyView, request: VerifyRequest, vms: bool
+) -> VerifyView:
     from vswitchctl.cli.verify_probe import probe_differences
-    from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
-    from vswitchctl.topology.queries.vm_references import parse_reference
+    from vswitchctl.cli.verify_vms import add_vm_probes, list_cases
+    from vswitchctl.diagnostics.verification.expectations import Expectations
+    from vswitchctl.model.views.objects import InterfaceView
 
-    topology = client.topology(view.topology).document
-    matrix = Expectations(topology)
-    # Probes do not support VMs, so probe nothing if --from or --to names a VM.
-    # Only the daemon can resolve a VM name such as web/vm1, so do not try to resolve it here.
-    sources = [] if parse_reference(request.source or "") else select_endpoints(matrix, request.source)
-    targets = [] if parse_reference(request.to or "") else select_endpoints(matrix, request.to)
+    # The document lacks the VMs that join a network by name.
+    matrix = Expectations(client.topology(view.topology).document)
+    with client.tolerating_missing_hosts():
+        interfaces = client.list("/interfaces", InterfaceView, topology=view.topology)
+    sources, targets = _select(interfaces, request.source), _select(interfaces, request.to)
+    declared = [[end for end in matrix.endpoints if end in chosen] for chosen in (sources, targets)]
     with progress("sending the probes"):
-        probe, differences = probe_differences(matrix, sources, targets, request.limit)
-    return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})
+        probe, differences = probe_differences(matrix, declared[0], declared[1], request.limit)
+        view = view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})
+        if not vms:
+            return view
+        cases = list_cases(view, sources, targets, {one.name for one in interfaces if one.kind == "vm"})
+        return add_vm_probes(lambda: context.client(ctx), view, list(cases), probe)
+
+
+def _select(interfaces: Sequence[InterfaceView], text: str | None) -> set[str]:
+    """Return the interfaces that --from or --to names, with the precedence that the daemon uses."""
+    chosen = set()
+    for one in interfaces:
+        references = (f"{one.network}/{name}" for name in (one.name, one.node, one.domain))
+        if text in (None, one.name, one.node, *references):
+            chosen.add(one.name)
+    chosen = chosen or {one.name for one in interfaces if one.network == text}
+    return chosen or {one.name for one in interfaces if one.tenant == text}

@@ -68,6 +68,7 @@ COMMANDS = (
     "db status",
     # Packets
     "trace t1-1 t1-2 --tcp 443",
+    "trace t1-1 t1-2 --send",
     "verify site",
     "verify site --from t1-1",
     "verify site --from t1-1 --to t1-2 --probe",

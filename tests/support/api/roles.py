@@ -131,6 +131,8 @@ TABLE = {
     ),
     "POST /topologies/{topology}:confirm": Ask("/topologies/none:confirm", O, 404),
     "POST /topologies/{topology}:rollback": Ask("/topologies/none:rollback?generation=1", O, 404),
+    "POST /probes": Ask("/probes", O, body=TRACE),
+    "POST /probes:step": Ask("/probes:step", O, 422, body={}),
     "POST /pings": Ask("/pings", O, body={"pairs": [TRACE]}),
     "POST /captures/{endpoint}": Ask("/captures/shared/red1:eth0", O, body={}),
     "POST /captures:stop": Ask("/captures:stop", V, 204, body={"id": "secret"}),

@@ -86,6 +86,8 @@ OPERATIONS = {
     "list_flow_groups": "GET /flows/groups",
     "list_port_counters": "GET /flows/ports",
     "trace_packet": "POST /trace",
+    "send_probe": "POST /probes",
+    "take_probe_step": "POST /probes:step",
     "send_pings": "POST /pings",
     "capture_packets": "POST /captures/{endpoint}",
     "stop_capture": "POST /captures:stop",

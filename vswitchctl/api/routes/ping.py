@@ -19,7 +19,7 @@ async def ping(options: PingRequest, request: Request, host: HostDep, waiting: W
     """Send real pings between pairs of endpoints, and return their round-trip times.
 
     Each pair is sent by the host of its source. Only a member of the database cluster can have other hosts
-    send. A pair whose pings cannot be sent, for example from a VM, gets the status `unknown`.
+    send. A pair whose pings cannot be sent, for example for lack of an address, gets the status `unknown`.
     """
     is_from_host = bool(caller_of(request).host)
     if "host" in request.query_params and not is_from_host:

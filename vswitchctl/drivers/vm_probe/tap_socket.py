@@ -94,12 +94,16 @@ class TapSocket:
             yield device, frame
 
     def has_lost_frames(self) -> bool:
-        """Check whether the socket's receive buffer has overflowed since the last call."""
-        _, drops = struct.unpack("II", self._socket.getsockopt(SOL_PACKET, _PACKET_STATISTICS, 8))
-        return bool(drops)
+        return has_lost_frames(self._socket)
 
     def close(self) -> None:
         self._socket.close()
+
+
+def has_lost_frames(packet_socket: socket.socket) -> bool:
+    """Check whether a socket's receive buffer has overflowed since the last call."""
+    _, drops = struct.unpack("II", packet_socket.getsockopt(SOL_PACKET, _PACKET_STATISTICS, 8))
+    return bool(drops)
 
 
 def read_mtus(devices: Iterable[str]) -> dict[str, int]:

@@ -54,7 +54,7 @@ READ_ONLY_POST_SUFFIXES: Final = (
 MAYBE_CHANGED: Final = "The change may have been stored, so check that before you repeat it"
 """What a client says if it has sent a write, but has got no complete reply."""
 
-_STORES_NOTHING: Final = re.compile(r"(/api/v1)?/(pings|captures.*)|.*:(plan-delete|read|edit)")
+_STORES_NOTHING: Final = re.compile(r"(/api/v1)?/(pings|probes.*|captures.*)|.*:(plan-delete|read|edit)")
 
 
 def stores_change(method: str, path: str) -> bool:

@@ -26,7 +26,7 @@ MAX_GAP: Final = 0.025
 class PingPair(RequestBody):
     """Two endpoints of one topology, each named as in 'web1', 'shop/web1:eth0' or 'NETWORK/DOMAIN'."""
 
-    source: str = Field(max_length=512, description="The namespace or host port that sends the pings.")
+    source: str = Field(max_length=512, description="The endpoint that sends the pings.")
     to: str = Field(max_length=512, description="The endpoint whose first IP address is pinged.")
 
 

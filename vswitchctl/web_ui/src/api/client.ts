@@ -48,7 +48,7 @@ export function logOut(): void {
 }
 
 /** The paths to which the web UI posts requests that change nothing. */
-const STORES_NOTHING = /:(plan[\w-]*|validate|read|edit)$|^\/api\/v1\/(trace|pings|captures)/;
+const STORES_NOTHING = /:(plan[\w-]*|validate|read|edit)$|^\/api\/v1\/(trace|pings|probes|captures)/;
 
 function storesChange({ method, url }: Request): boolean {
   return method === "POST" ? !STORES_NOTHING.test(new URL(url).pathname) : method !== "GET";

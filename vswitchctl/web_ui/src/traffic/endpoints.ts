@@ -22,8 +22,12 @@ export function shortName(topology: string, end: string): string {
   return node?.interfaces.length === 1 ? node.name : end;
 }
 
-/** Trace a packet. Throw an error that says what is wrong if the query cannot be traced. */
-export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<Trace> {
+/** Trace a packet, which /probes also sends. Throw an error that says what is wrong if the query cannot be traced. */
+export async function tracePath(
+  query: PathQuery,
+  signal?: AbortSignal,
+  path: "/trace" | "/probes" = "/trace",
+): Promise<Trace> {
   const protocol = PROTOCOLS.find((name) => name === query.protocol);
   if (!protocol)
     throw new Error(
@@ -41,6 +45,6 @@ export async function tracePath(query: PathQuery, signal: AbortSignal): Promise<
     ...(protocol !== "icmp" && { port: Number(query.port) }),
     ...(address && { version, packet: `${version === 6 ? "ipv6_src" : "ip_src"}=${address}` }),
   };
-  const view = await body(api.POST("/trace", { body: request, signal }));
+  const view = await body(api.POST(path, { body: request, signal }));
   return { ...view, topology: view.topology || topology };
 }

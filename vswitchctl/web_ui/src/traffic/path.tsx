@@ -16,6 +16,7 @@ import { revision, useQuery } from "../state/resource";
 import { href, navigate, route } from "../state/router";
 import { blockedInTrace } from "./blocked";
 import { type PathQuery, PROTOCOLS, type Trace, tracePath } from "./endpoints";
+import { Probe } from "./probe";
 import { pathMarks } from "./route";
 import { Stages } from "./stages";
 
@@ -54,7 +55,7 @@ export function Path() {
     if (!isComplete) {
       return (
         <p class="path-hint soft">
-          Enter a source and a destination, or select two endpoints on the map. No packet is sent.
+          Enter a source and a destination, or select two endpoints on the map. Tracing sends no packet.
         </p>
       );
     }
@@ -87,6 +88,7 @@ export function Path() {
           <AllowButton topology={trace.topology} generation={generation} packet={blocked} class="primary" />
         )}
       </div>
+      {trace && <Probe key={`${key} ${generation}`} query={query} trace={trace} />}
       {!!trace?.forth.paths?.length && (
         <p class="path-hint soft">The other paths of equal cost are dashed.</p>
       )}

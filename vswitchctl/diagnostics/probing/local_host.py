@@ -1,0 +1,142 @@
+"""Send the probes whose source is on this host, and watch this host's ports for other probes."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from ipaddress import ip_address
+from typing import Final
+
+from vswitchctl.diagnostics.capture.target import find_target
+from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.probing.watch import Watch
+from vswitchctl.diagnostics.tracing.entry import find_sender
+from vswitchctl.diagnostics.tracing.packet import RST, SYN
+from vswitchctl.errors import UserError
+from vswitchctl.model.document.vlan_interfaces import carrier_of
+from vswitchctl.model.state.resources import PortKey
+from vswitchctl.model.views.probe import PortReport, ProbePlan, ProbeSide, ProbeStep, Sighting
+from vswitchctl.pipeline.actions import encoded, resubmit
+from vswitchctl.pipeline.punt import PacketOut
+from vswitchctl.pipeline.tables import CLASSIFY
+from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.runtime.time_scale import scaled
+
+MAX_RATE: Final = 50
+"""A host sends at most this many probes in a second. Further ones wait for their turn."""
+
+REACTION_TIME: Final = scaled(0.15)
+"""The source gets this many seconds to react to a SYN-ACK. With a firewall, it may never do so."""
+
+
+def limit_duration(plan: ProbePlan) -> float:
+    """Return a limit for the seconds of a step, which may wait for ARP, an answer and a reset."""
+    return scaled(10.0) + 3 * plan.seconds
+
+
+class LocalProbes:
+    """The part of a probe that runs on this host. It has no thread and no socket while it is idle."""
+
+    def __init__(self, loop: LoopHandle, read_names: Callable[[], HostNames]) -> None:
+        self._loop = loop
+        self._read_names = read_names
+        self._turn = threading.Lock()
+        self._last_start = 0.0
+        self._watches: dict[int, tuple[Watch, threading.Timer]] = {}
+
+    def run(self, step: ProbeStep) -> PortReport:
+        if step.action == "send":
+            return self._send(step.plan, step.token)
+        if step.action == "collect" or step.plan.far is None:
+            return self._collect(step.token)
+        # The timer ends the watch if the host that has asked for it fails.
+        timer = threading.Timer(limit_duration(step.plan), self._collect, (step.token,))
+        timer.daemon = True
+        self._watches[step.token] = self._watch(step.plan.topology, step.plan.far, step.token), timer
+        timer.start()
+        return PortReport()
+
+    def _collect(self, token: int) -> PortReport:
+        running = self._watches.pop(token, None)
+        if running is None:
+            return PortReport(gap="no port was watched")
+        watch, timer = running
+        timer.cancel()
+        with watch:
+            return watch.report()
+
+    def _send(self, plan: ProbePlan, token: int) -> PortReport:
+        """Send a probe through the whole pipeline, and report what its source gets and does."""
+        with self._turn:
+            time.sleep(max(self._last_start + 1 / MAX_RATE - time.monotonic(), 0))
+            self._last_start = time.monotonic()
+        entry = find_sender(self._read_names(), f"{plan.topology}/{plan.entry}")
+        openflow = self._loop.at(entry.bridge).openflow
+        if not openflow.connected(entry.bridge):  # A packet-out would be lost without an error.
+            openflow.reach(entry.bridge)
+
+        def inject(frame: bytes) -> None:
+            openflow.send_frames(entry.bridge, [PacketOut(frame, encoded(resubmit(CLASSIFY)), entry.port)])
+
+        with self._watch(plan.topology, plan.near, token) as watch:
+            return _exchange(plan, token, watch, inject)
+
+    def _watch(self, topology: str, side: ProbeSide, token: int) -> Watch:
+        names = self._read_names()
+        end = carrier_of(side.end) if side.end in names.vlans else side.end
+        for (bridge, port), peer in names.port_peers.items():
+            if peer == end and names.port_owners[bridge, port].topology == topology:
+                name = names.port_names[bridge, port]
+                spec = names.ports[PortKey(bridge, name)]
+                devices = (name,) if spec.type == "internal" else spec.devices(name)
+                break
+        else:  # The endpoint is behind a Linux bridge.
+            target = find_target(names.intent, f"{topology}/{end}", self._loop.host)
+            devices = target.find_device_names(self._loop)
+        if not devices:
+            raise UserError(f"the port of {side.end} has no device on host '{self._loop.host}'")
+        return Watch(devices, side.address, token)
+
+
+def _exchange(plan: ProbePlan, token: int, watch: Watch, inject: Callable[[bytes], None]) -> PortReport:
+    from vswitchctl import frames
+
+    source, ports, next_mac = plan.near, plan.ports, plan.near.next_mac
+    sender = frames.Station(bytes.fromhex(source.mac.replace(":", "")), ip_address(source.address).packed)
+    if not next_mac:
+        ask = frames.neighbour_solicitation if ":" in source.address else frames.arp_request
+        inject(ask(sender, ip_address(source.next_hop).packed))
+        told = watch.wait(plan.seconds, lambda seen: seen.kind == "answer" and seen.source == source.next_hop)
+        if told is None:
+            return watch.report()
+        next_mac = told.source_mac
+    receiver = frames.Station(bytes.fromhex(next_mac.replace(":", "")), ip_address(source.peer).packed)
+    if ports is None:
+        probe = frames.echo_frame(sender, receiver, token, plan.size)
+    else:
+        probe = frames.tcp_segment(sender, receiver, ports, seq=token, ack=0, flags=SYN, window=0xFFFF)
+    start = time.monotonic()
+    inject(probe)
+    answer = watch.wait(plan.seconds, lambda seen: _is_answer(plan, seen))
+    milliseconds = round(1000 * (time.monotonic() - start), 3)
+    if ports is not None and (answer is None or answer.kind == "syn-ack"):
+        reset = _await_reset(plan, watch) if answer else None
+        if reset is None or reset.destination_mac != next_mac:
+            # The destination may hold a half-open connection, also if its answer was lost.
+            inject(frames.tcp_segment(sender, receiver, ports, seq=token + 1, ack=token, flags=RST, window=0))
+    return watch.report().model_copy(update={"answer": answer, "round_trip_ms": milliseconds})
+
+
+def _is_answer(plan: ProbePlan, seen: Sighting) -> bool:
+    is_from_server = plan.ports and (seen.source, seen.ports) == (plan.near.peer, plan.ports[::-1])
+    kinds = ("syn-ack", "refusal") if is_from_server else ("echo-reply", "error")
+    return seen.kind in kinds and seen.destination == plan.near.address
+
+
+def _await_reset(plan: ProbePlan, watch: Watch) -> Sighting | None:
+    """Wait for the reset with which a source refuses a SYN-ACK, and longer while it resolves a hop."""
+    reset = watch.wait(REACTION_TIME, lambda seen: seen.kind == "reset")
+    if reset is None and watch.report().open_questions:
+        return watch.wait(plan.seconds, lambda seen: seen.kind == "reset")
+    return reset

@@ -1,0 +1,154 @@
+"""Choose the packets that a probe needs, trace each, and have the hosts of its two ends send and watch it."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable
+from typing import Final
+
+from pydantic import ValidationError
+
+from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.diagnostics.probing.local_host import LocalProbes, limit_duration
+from vswitchctl.diagnostics.probing.plan import IS_LOST, check_request, find_obstacle, make_plan
+from vswitchctl.diagnostics.probing.verdict import Attempt, describe_attempt, judge, judge_size
+from vswitchctl.diagnostics.tracing.trace import Traced
+from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair
+from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError, VswitchctlError
+from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
+from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.views.ping import INTERVAL, PingResult
+from vswitchctl.model.views.probe import PortReport, ProbePlan, ProbeResult, ProbeStep
+from vswitchctl.model.views.trace import TraceRequest, TraceView
+
+_SOURCE_PORTS: Final = range(10000, 32768)
+"""Linux gives its clients higher ports (net.ipv4.ip_local_port_range), so a collision is rare."""
+
+_TOKENS: Final = range(1, 0xFFFFFFFF)
+_PATH: Final = "/api/v1/probes:step"
+
+
+class ProbeService:
+    def __init__(
+        self, trace: Callable[[TraceRequest], Traced], local: LocalProbes, store: Database, peers: Peers
+    ) -> None:
+        self.local = local
+        self._trace = trace
+        self._store = store
+        self._peers = peers
+
+    def probe(self, request: TraceRequest) -> tuple[TraceView, ProbeResult]:
+        """Trace a packet, and send it unless the trace shows that it is lost or would do harm."""
+        check_request(request)
+        attempts: list[Attempt] = []
+        # A router may lose the first packet while it resolves a hop, or its port may belong to a connection.
+        while len(attempts) < 2 and not any(attempt.near.answer for attempt in attempts):
+            if request.protocol == "tcp":  # The trace needs the port, which selects the target of a forward.
+                request = request.model_copy(update={"source_port": secrets.choice(_SOURCE_PORTS)})
+            traced = self._trace(request)
+            if obstacle := find_obstacle(traced.transcript):
+                sentence = f"the packet was not sent, because {obstacle}"
+                result = ProbeResult(outcome="not-sent", sentence=sentence)
+                break
+            attempts.append(self._attempt(make_plan(traced)))
+        else:
+            result = self._conclude(request, attempts)
+        return traced.view, result.model_copy(update={"observations": tuple(map(describe_attempt, attempts))})
+
+    def _conclude(self, request: TraceRequest, attempts: list[Attempt]) -> ProbeResult:
+        """Judge the most telling attempt, and append the echo requests that narrow its result down."""
+        last = attempts[-1]
+        if not (last.near.answer or last.far.open_questions) and attempts[0].far.open_questions:
+            last = attempts[0]  # Linux asks only three times.
+        result = judge(last)
+        needs_size = request.size and result.outcome in ("answered", "refused")
+        is_silent = last.far.first("probe") and not last.near.answer
+        echo = last if request.protocol == "icmp" else None
+        if echo is None and (needs_size or is_silent) and (plan := self._plan_echo(request, last.plan)):
+            echo = self._attempt(plan.model_copy(update={"seconds": plan.seconds / 2}) if is_silent else plan)
+            attempts.append(echo)
+            result = judge(last, echo)
+        if not needs_size:
+            return result
+        if echo is None or not echo.near.first("echo-reply"):
+            sentence = f"--size was not tested, because even a small echo request fails; {result.sentence}"
+            return result.model_copy(update={"outcome": "unknown", "sentence": sentence})
+        large = echo.plan.model_copy(update={"size": request.size})
+        attempts.append(self._attempt(large))
+        if not attempts[-1].near.answer:
+            attempts.append(self._attempt(large))
+        return judge_size(result, attempts[-1])
+
+    def _plan_echo(self, request: TraceRequest, syn: ProbePlan) -> ProbePlan | None:
+        """Plan an echo request, unless it must not be sent or would not reach the same port as the SYN."""
+        addressing = request.model_dump(include={"source", "to", "version", "packet"})
+        try:
+            traced = self._trace(TraceRequest(**addressing))
+        except UserError:  # The result of the SYN stands without the echo request.
+            return None
+        plan = None if find_obstacle(traced.transcript) else make_plan(traced)
+        return plan if plan and (plan.near, plan.far) == (syn.near, syn.far) else None
+
+    def ping(self, topology: str, pair: ChosenPair, count: int, timeout: float) -> PingResult:
+        """Ping from the port of an endpoint on this host, until the first reply and then `count` times."""
+        traced = self._trace(TraceRequest(source=f"{topology}/{pair.source}", to=pair.address))
+        obstacle = find_obstacle(traced.transcript)
+        if obstacle == IS_LOST:
+            return pair.unreachable(f"not sent: {traced.view.sentence}")
+        if obstacle:
+            return pair.unknown(obstacle)
+        plan = make_plan(traced)
+
+        def send_one() -> float | None:
+            report = self.local.run(ProbeStep(action="send", plan=plan, token=secrets.choice(_TOKENS)))
+            return report.round_trip_ms if report.first("echo-reply") else None
+
+        deadline = time.monotonic() + timeout
+        while (first := send_one()) is None:
+            if time.monotonic() >= deadline:
+                return pair.unreachable(f"no reply within {timeout:.3g} s")
+            time.sleep(INTERVAL)
+        times = tuple(send_one() for _ in range(count))
+        update = {
+            "status": "loss" if None in times else "ok",
+            "first_reply_ms": first,
+            "round_trips_ms": times,
+        }
+        return pair.unknown("").model_copy(update=update)
+
+    def _attempt(self, plan: ProbePlan) -> Attempt:
+        """Send one packet. If its last port cannot be watched, the report of that port says why."""
+        step = ProbeStep(action="send", plan=plan, token=secrets.choice(_TOKENS))
+        far_host = plan.far.host if plan.far else ""
+
+        def at_far_end(action: str) -> PortReport:
+            try:
+                return self._run(far_host, step.model_copy(update={"action": action}))
+            except VswitchctlError as error:
+                return PortReport(gap=str(error))
+
+        started = at_far_end("watch")
+        try:
+            near = self._run(plan.near.host, step)
+        finally:
+            far = started if started.gap else at_far_end("collect")
+        return Attempt(plan, near, far)
+
+    def _run(self, host: str, step: ProbeStep) -> PortReport:
+        if host in ("", self._peers.host):
+            return self.local.run(step)
+        content = step.model_dump_json().encode()
+        try:
+            with self._store.grant(GrantedRequest(self._peers.host, host, "POST", _PATH)) as secret:
+                headers = {"content-type": "application/json", GRANT_HEADER: secret}
+                request = PeerRequest(_PATH, (), "POST", headers, content, seconds=limit_duration(step.plan))
+                reply = self._peers.ask(host, request)
+            return PortReport.model_validate_json(b"".join(reply.lines()))
+        except Forbidden as error:
+            message = f"only a member of the database cluster may use host '{host}' for a probe"
+            raise Forbidden(message, "run the command on a member") from error
+        except (NotFound, ValidationError) as error:
+            message = f"host '{host}' did not understand its part of the probe"
+            raise Unreachable(message, "check that it runs this release") from error
