@@ -101,6 +101,17 @@ net["h2"].setIP("10.0.1.3/24")
 compare("same address", "h1", "h3")
 run("ovs-vsctl set bridge s1 protocols=OpenFlow10")
 compare("old protocol", "h1", "h3")
+run("ovs-vsctl clear bridge s1 protocols; vswitchctl apply own.yaml --yes")
+compare("same name", "h1", "h3")
+results["full name"] = run("vswitchctl trace mn/h1 h3").stdout
+"""
+
+APPLIED = """
+name: own
+networks: {lan: {subnets: 10.0.0.0/24}}
+nodes:
+  br0: {kind: bridge}
+  h1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: 10.0.0.1/24}}}
 """
 
 DELIVERED = 0
@@ -111,11 +122,10 @@ DROPPED = 2
 def run_lab(tmp_path: Path, steps: str, before: str = "") -> Any:
     user = User(tmp_path / "home")
     user.save("firewall.py", FIREWALL)
+    user.save("own.yaml", APPLIED)
     user.save("lab.py", f"{HARNESS}{steps}json.dump(results, open('results.json', 'w'))\n")
     user.in_sandbox(f"{before}\n/usr/bin/python3 lab.py")
-    results = json.loads((user.home / "results.json").read_text())
-    print(results)
-    return results
+    return json.loads((user.home / "results.json").read_text())
 
 
 def check(result: Any, code: int, text: str, *, arrives: bool) -> None:
@@ -124,7 +134,7 @@ def check(result: Any, code: int, text: str, *, arrives: bool) -> None:
 
 
 def test_a_trace_names_the_line_of_the_app_and_follows_what_the_student_changes(tmp_path: Path) -> None:
-    app = "vswitchctl app run --listen tcp:127.0.0.1:6653 firewall.py >app.log 2>&1 &"
+    app = "vswitchctl app run firewall.py >app.log 2>&1 &"
     results = run_lab(tmp_path, WITH_APP, app)
     check(results["web"], DROPPED, f"s2: the flow drops the packet ({DROPPING_LINE})", arrives=False)
     check(results["ssh"], DELIVERED, "h3:h3-eth0", arrives=True)
@@ -143,3 +153,5 @@ def test_a_trace_follows_vlans_and_claims_nothing_that_it_cannot_see(tmp_path: P
     check(results["same vlan"], DELIVERED, "h3:h3-eth0", arrives=True)
     check(results["same address"], UNKNOWN, "have the address 10.0.1.3", arrives=True)
     check(results["old protocol"], UNKNOWN, "neither OpenFlow 1.3 nor 1.4", arrives=True)
+    check(results["same name"], UNKNOWN, "write mn/h1 or own/h1", arrives=True)
+    assert "from h1:h1-eth0 to the port of h3:h3-eth0" in results["full name"]
