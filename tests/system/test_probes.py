@@ -108,7 +108,7 @@ def test_the_routes_of_either_guest(site, guest, peer, way, outcome, words):
 
 def test_a_guest_that_asks_for_an_absent_neighbour_is_not_blamed_only_for_its_gateway(site):
     with firewall("db", "tcp dport 80 drop"), ThreadPoolExecutor() as threads:
-        threads.submit(inside, "ping", "-w4", "10.2.0.99", namespace="db", check=False)
+        threads.submit(inside, "ping", f"-w{scaled(6):.0f}", "10.2.0.99", namespace="db", check=False)
         assert_verdict(probed(site, "web", "db", 80), "silent", "db:eth0", "drops port 80", "10.2.0.99")
 
 

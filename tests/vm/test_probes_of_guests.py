@@ -85,6 +85,7 @@ def test_the_faults_of_two_guests(host, stack):
     db.run("ip route replace default via 10.2.0.1; ip address add 10.2.0.20/8 dev eth0")
     assert_says(probed(stack, "web", nic, 80), "wrong-mask", "its mask is too wide")
     db.run("ip address del 10.2.0.20/8 dev eth0; ip route del default")
+    db.run("ip link set eth0 arp off; ip link set eth0 arp on")
     assert_says(probed(stack, "web", nic, 80), "silent", "also to an echo request")
     assert "SYN_RECV" not in db.run("netstat -tan")[1] + web.run("netstat -tan")[1]
 

@@ -58,10 +58,8 @@ class ProbeService:
         return traced.view, result.model_copy(update={"observations": tuple(map(describe_attempt, attempts))})
 
     def _conclude(self, request: TraceRequest, attempts: list[Attempt]) -> ProbeResult:
-        """Judge the most telling attempt, and append the echo requests that narrow its result down."""
+        """Judge the last attempt, and append the echo requests that narrow its result down."""
         last = attempts[-1]
-        if not (last.near.answer or last.far.open_questions) and attempts[0].far.open_questions:
-            last = attempts[0]  # Linux asks only three times.
         result = judge(last)
         needs_size = request.size and result.outcome in ("answered", "refused")
         is_silent = last.far.first("probe") and not last.near.answer

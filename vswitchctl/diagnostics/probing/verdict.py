@@ -124,7 +124,9 @@ def _judge_silence(attempt: Attempt, far: ProbeSide, echo: Attempt | None) -> Pr
         return _result("silent", f"{told}, so {causes}", far, f"{_RULES}; ss -ltn")
     told += ", also to an echo request" if echo else ""
     causes = f"its firewall drops it, or it hangs, or it lacks the address {far.address} or this way back"
-    fault = _judge_questions(far, attempt.far, f"{far.end} receives the packet, but")
+    # Linux asks three times, and then only for a new packet. Earlier requests may predate a repair.
+    report = echo.far if echo and not attempt.far.open_questions else attempt.far
+    fault = _judge_questions(far, report, f"{far.end} receives the packet, but")
     return fault or _result("silent", f"{told}: {causes}", far, f"{_RULES}; ip address; {_route_of(far)}")
 
 
