@@ -54,7 +54,7 @@ def test_probes_agree_with_real_connections(surrounded, tmp_path, request):
         surrounded.apply(tmp_path / "random.json")
         try_topology(surrounded, generator.document, generator.protocol, Random(seed), tally)
         destroy_all(surrounded)
-        print(f"after seed {seed}: {dict(tally.counts)}", flush=True)
+        print(f"after seed {seed}: {dict(tally.counts)}, {len(tally.wrong)} seeds wrong", flush=True)
         if tally.counts["sent"] >= wanted and tally.counts["most busy connections"] == BUSY_CONNECTIONS:
             break
         assert seed < 300, "too few probes are sent"
@@ -134,6 +134,8 @@ def judge_probe(packet: Packet, view: Document, fates: Fates, tally: Tally) -> N
         # The fates omit refusals, and the connections of an endpoint to its own outside address.
         is_own = view.get("to") == f"{packet.source.namespace}:eth0"
         is_right = outcome in ("not-sent", "error", "unanswered", "rejected", "refused") or is_own
+        # A trace takes a packet that a route returns to its sender for a reply, which the probe must notice.
+        is_right |= outcome == "diverged" and view["forth"]["verdict"] == "answered"
     else:
         is_right = outcome == ("refused" if fate.port == CLOSED_PORT else "answered")
         is_right &= not result.get("guest") or result["guest"] == f"{fate.receiver.namespace}:eth0"

@@ -51,11 +51,12 @@ def judge(attempt: Attempt, echo: Attempt | None = None) -> ProbeResult:
         guest = plan.far if plan.is_at_guest and far.first(answer.kind) else None
         judge_answer = _judge_refusal if answer.kind in ("error", "refusal") else _judge_success
         return judge_answer(attempt, answer, guest)
+    if plan.far is None and not (near.gap or plan.doubt):
+        return _diverged("lets the switch itself reply", "nothing came back")
     if near.gap or far.gap or plan.far is None:
         return _result("unknown", f"the cause of the silence is unknown: {near.gap or plan.doubt or far.gap}")
-    if reply := far.first(*_ANSWERS):
-        return _judge_lost_reply(plan, plan.far, reply)
-    return _judge_silence(attempt, plan.far, echo)
+    reply = far.first(*_ANSWERS)
+    return _judge_lost_reply(plan, plan.far, reply) if reply else _judge_silence(attempt, plan.far, echo)
 
 
 def _judge_refusal(attempt: Attempt, answer: Sighting, guest: ProbeSide | None) -> ProbeResult:
