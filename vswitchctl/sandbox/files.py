@@ -71,7 +71,7 @@ def _hide_app_sockets() -> None:
 
 
 def _hide_cluster_sockets() -> None:
-    """Protect the directory that Mininet's clean-up empties for its cluster edition (mininet/clean.py)."""
+    """Protect the directory that Mininet's clean-up empties for its cluster edition (mininet.clean)."""
     directory = os.path.expanduser("~/.ssh/mn")  # noqa: PTH111 - Path raises an error if there is no home.
     if os.path.isdir(directory):  # noqa: PTH112
         mount("tmpfs", directory, "tmpfs", "mode=700")

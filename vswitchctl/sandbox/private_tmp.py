@@ -23,7 +23,7 @@ X_SOCKETS: Final = TMP / ".X11-unix"
 _PREFIX: Final = "vswitchctl-lab-"
 
 _NOT_LINKED: Final = (f"{_PREFIX}*", "tmux-*", "vconn*", "vlogs*", "*.out", "*.log")
-"""A lab would write through such a link. Mininet takes the last four for its own (mininet/clean.py)."""
+"""A lab would write through such a link. Mininet takes the last four for its own (mininet.clean)."""
 
 _CONTROLLER_LOG: Final = "c[0-9].log"
 """Each run of Mininet writes this file, so it does not count as a result."""

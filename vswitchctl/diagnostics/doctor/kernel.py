@@ -26,7 +26,7 @@ The kernel then drops a packet if the route back to its source uses another devi
 """
 
 LIMITS_FOR_LABS = {NEIGHBOUR_LIMIT: 16384, TERMINAL_LIMIT: 20000}
-"""Mininet raises the limits to these values if it runs as the host's root (fixLimits in mininet/util.py)."""
+"""Mininet raises the limits to these values if it runs as the host's root (mininet.util.fixLimits)."""
 
 _fault = partial(Fault, area="kernel")
 
