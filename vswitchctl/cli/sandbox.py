@@ -41,9 +41,8 @@ def sandbox(
     in another terminal to join it. When the last of these commands ends, so do all topologies and processes
     in the sandbox.
     """
-    from vswitchctl.sandbox.session import enter_command
+    from vswitchctl.sandbox.enter import run
 
     if is_inside():
         raise UserError("you are already in a sandbox", "run your command directly, or leave with 'exit'")
-    words = [*enter_command(name, publish or ()), *(command or [os.environ.get("SHELL") or "sh"])]
-    os.execv(words[0], words)  # noqa: S606
+    raise typer.Exit(run(name, command or [os.environ.get("SHELL") or "sh"], publish or ()))

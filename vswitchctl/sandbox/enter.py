@@ -1,4 +1,4 @@
-"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME PORTS COMMAND...
+"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME COMMAND...
 
 Only a child can enter a PID namespace, so this process stays and stands in for the command.
 """
@@ -11,6 +11,7 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -43,8 +44,11 @@ _SI_KERNEL: Final = 0x80  # From asm-generic/siginfo.h.
 _SIGNAL_EXIT: Final = 128
 
 
-def run(name: str, ports: list[int], command: list[str]) -> int:
-    """Return the command's exit code as a shell would."""
+def run(name: str, command: list[str], ports: Iterable[int] = ()) -> int:
+    """Return the command's exit code as a shell would, and publish some ports meanwhile.
+
+    This process stays in the sandbox's namespaces, and must have only one thread.
+    """
     directory = Path.cwd()
     with Session(name) as session:
         syscalls.setns(session.init, syscalls.CLONE_NEWUSER | syscalls.HOST_NAMESPACES)
@@ -137,8 +141,7 @@ def _has_terminal() -> bool:
 
 if __name__ == "__main__":
     try:
-        published = [int(port) for port in sys.argv[2].split(",") if port]
-        sys.exit(run(sys.argv[1], published, sys.argv[3:]))
+        sys.exit(run(sys.argv[1], sys.argv[2:]))
     except (VswitchctlError, OSError) as failure:
         sys.exit(f"error: {failure}")
     except KeyboardInterrupt:

@@ -10,7 +10,6 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
@@ -33,9 +32,9 @@ _RETRY_INTERVAL: Final = 0.05
 _OTHER_NAME: Final = "choose another name with --name"
 
 
-def enter_command(name: str, ports: Iterable[int] = ()) -> list[str]:
-    """Return the words that run a following command in a sandbox, and publish some ports meanwhile."""
-    return [sys.executable, "-P", "-m", "vswitchctl.sandbox.enter", name, ",".join(map(str, ports))]
+def enter_command(name: str) -> list[str]:
+    """Return the words that run a following command in a sandbox."""
+    return [sys.executable, "-P", "-m", "vswitchctl.sandbox.enter", name]
 
 
 class Session:
