@@ -61,7 +61,7 @@ def test_a_lab_works_without_root_and_ends_with_its_last_shell(user: User) -> No
         assert first.stdout.readline() == "applied\n"
         printed = user.in_sandbox("""
             vswitchctl exec app1 ping -i 0.2 -w 60 db1 >/dev/null 2>&1 &
-            vswitchctl capture db1 -c 8
+            vswitchctl capture db1 icmp -c 4
             vswitchctl exec app1 sh -c 'busybox udhcpc -nq -s /bin/true; getent hosts app1.web.internal'
             vswitchctl exec db2 ping -c 1 -W 0.3 db1 || touch denied
         """)
