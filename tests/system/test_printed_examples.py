@@ -13,10 +13,12 @@ from tests.support import documents
 from tests.support.daemon import forked
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from tests.support.ordinary_users import User
 from tests.support.paths import ROOT
 from tests.support.scenarios.acl import CLIENT, apply_lan, example
 from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
 from tests.support.traffic.background_ping import pinging
+from tests.support.waiting import until
 
 stack = fresh_stack
 
@@ -88,13 +90,16 @@ def test_the_example_of_the_readme_prints_what_the_readme_shows(stack: Stack, tm
     stack.cli("restart")
     (example,) = documents.blocks("yaml", "README.md")
     (tmp_path / "shop.yaml").write_text(example.text)
-    apply, edit, apply_again = "".join(documents.section("Give VMs a network")).splitlines()
+    apply, edit, apply_again = "".join(documents.section("Refuse a dangerous change")).splitlines()
+    (probe,) = documents.section("Find the fault inside a guest")
     with provider(), serving(PROVIDER):
         as_typed(stack, apply, tmp_path)
         assert ask("app1", FAR4) == f"{PROVIDER} saw {HOST4}"
         as_typed(stack, edit, tmp_path)
         refused = forked.run(shlex.split(apply_again)[1:], stack.env, tmp_path, timeout=60)
+        probed = as_typed(stack, probe, tmp_path)
         stack.cli("destroy", "shop", "--yes")
+    assert " ".join(documents.block("text", "the network delivers the packet, but db1").split()) in probed
     assert refused.returncode == 1
     shown = documents.block("text", "shop.yaml:16: error")
     assert " ".join(shown.splitlines()) in refused.stderr  # The README wraps the long line.
@@ -104,17 +109,20 @@ def test_the_example_of_the_readme_prints_what_the_readme_shows(stack: Stack, tm
 def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: Stack, tmp_path: Path) -> None:
     (program,) = documents.blocks("python", "README.md")
     (tmp_path / "square.py").write_text(program.text)
-    _export, apply, ping, query = "".join(documents.section("Apply a graph and query its flows")).splitlines()
+    apply, ping, query = "".join(documents.section("Apply a graph and query its flows")).splitlines()
     as_typed(stack, apply, tmp_path)
     assert " 0% packet loss" in as_typed(stack, ping, tmp_path)
-    assert as_typed(stack, query, tmp_path).strip() == documents.blocks("text", "README.md")[0].text.strip()
+    shown = documents.blocks("text", "README.md")[-1].text.strip()
+    until(lambda: as_typed(stack, query, tmp_path).strip() == shown, "the counter has caught up")
     stack.cli("destroy", "square", "--yes")
 
 
-def test_the_mininet_commands_of_the_readme_are_steps_of_a_tutorial() -> None:
-    steps = [line.text for line in documents.commands("docs/tutorials/from-mininet.md")]
-    commands = "".join(documents.section("Bring your Mininet lab and your Ryu app")).splitlines()
-    assert len(commands) == 6
-    assert set(commands) <= set(steps)
-    shown = documents.blocks("text", "README.md")[1].text.splitlines()
-    assert set(shown) <= set((ROOT / "docs/tutorials/from-mininet.md").read_text().splitlines())
+@pytest.mark.userspace_only
+def test_the_mininet_lab_of_the_readme_names_the_line_shown(tmp_path: Path) -> None:
+    user = User(tmp_path / "home")
+    user.save("firewall.py", documents.blocks("python", "docs/tutorials/from-mininet.md")[1].text)
+    _sandbox, app, mininet = "".join(documents.section("Run a Mininet lab without root")).splitlines()
+    *typed, shown = documents.block("text", "mininet> pingall").splitlines()
+    user.save("typed", "".join(f"{line.removeprefix('mininet> ')}\n" for line in typed))
+    printed = user.in_sandbox(f"{app}\necho source typed | {mininet}")
+    assert re.search(".*".join(map(re.escape, shown.split("..."))), printed), printed
