@@ -5,6 +5,7 @@ With `--soak`, the test sends 1,000 probes. Add `-s` to see the counts of each s
 
 from __future__ import annotations
 
+import errno
 import json
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +16,7 @@ from threading import Event
 
 import pytest
 
+from tests.support.commands import inside
 from tests.support.daemon.stack import Stack, destroy_all
 from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
@@ -69,10 +71,12 @@ def try_topology(stack: Stack, document: Document, protocol: str, random: Random
     packets = list(list_packets(document, protocol))
     fates = probe(document, protocol, packets, AssertionAnswers(document, protocol).list_waiting).fates
     # The source port selects the target of a balanced forward, and a probe has its own.
-    inside = sorted({one for one in packets if not one.source.is_outside} - find_balanced(document, packets))
-    random.shuffle(inside)
-    working = [packet for packet in inside if packet in fates]
-    chosen = working[:WORKING_PER_SEED] + [one for one in inside if one not in fates][:FAILING_PER_SEED]
+    probeable = sorted(
+        {one for one in packets if not one.source.is_outside} - find_balanced(document, packets)
+    )
+    random.shuffle(probeable)
+    working = [packet for packet in probeable if packet in fates]
+    chosen = working[:WORKING_PER_SEED] + [one for one in probeable if one not in fates][:FAILING_PER_SEED]
     done = Event()
     with Sockets() as sockets, ThreadPoolExecutor(8) as threads:
         servers = {}
@@ -95,8 +99,8 @@ def try_topology(stack: Stack, document: Document, protocol: str, random: Random
         finally:
             done.set()
         traffic.result()
-    for packet, view in zip(chosen, views, strict=True):
-        judge_probe(packet, view, fates, tally)
+        for packet, view in zip(chosen, views, strict=True):
+            judge_probe(packet, view, fates, tally)
     tally.counts["most busy connections"] = max(tally.counts["most busy connections"], len(connections))
 
 
@@ -121,6 +125,20 @@ def send_probe(stack: Stack, document: Document, packet: Packet) -> Document:
     return response.json()
 
 
+def connect(packet: Packet) -> str:
+    """Make a real attempt, and return the outcome that a probe should have."""
+    source = packet.source
+    if not packet.port:
+        options = ("-c1", f"-w{scaled(5):.0f}", "-I", source.address, packet.destination)
+        told = inside("ping", *options, namespace=source.namespace, check=False)
+        return "answered" if " 1 received" in told else "unanswered"
+    with Sockets() as sockets:
+        (client,) = sockets.open(source, "tcp", [0])
+        client.settimeout(scaled(5))
+        error = client.connect_ex((packet.destination, packet.port))
+    return {0: "answered", errno.ECONNREFUSED: "refused"}.get(error, "unanswered")
+
+
 def judge_probe(packet: Packet, view: Document, fates: Fates, tally: Tally) -> None:
     result = view.get("probe") or {"outcome": "error", "sentence": view["detail"]}
     outcome, fate = result["outcome"], min(fates.get(packet, ()), default=None)
@@ -130,10 +148,11 @@ def judge_probe(packet: Packet, view: Document, fates: Fates, tally: Tally) -> N
     if is_untraceable or (outcome == "not-sent" and IS_LOST not in result["sentence"]):
         tally.leave_undecided("probe")
         return
-    if fate is None:
-        # The fates omit refusals, and the connections of an endpoint to its own outside address.
-        is_own = view.get("to") == f"{packet.source.namespace}:eth0"
-        is_right = outcome in ("not-sent", "error", "unanswered", "rejected", "refused") or is_own
+    if fate is None and outcome in ("answered", "refused"):
+        # The fates omit refusals, the replies of routers and of the host, and an endpoint's own replies.
+        is_right = connect(packet) == outcome
+    elif fate is None:
+        is_right = outcome in ("not-sent", "error", "unanswered", "rejected")
         # A trace takes a packet that a route returns to its sender for a reply, which the probe must notice.
         is_right |= outcome == "diverged" and view["forth"]["verdict"] == "answered"
     else:

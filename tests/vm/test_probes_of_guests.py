@@ -82,11 +82,11 @@ def test_the_faults_of_two_guests(host, stack):
     failed = stack.call("verify", "t", "--probe", "--vms", "--from", "web")
     assert failed.returncode == 1 and "10.2.0.254" in failed.stderr, failed
     assert "no reply" in stack.cli("ping", "web", nic, "--timeout", "1", code=1)
-    db.run("ip route replace default via 10.2.0.1; ip address add 10.2.0.20/8 dev eth0")
-    assert_says(probed(stack, "web", nic, 80), "wrong-mask", "its mask is too wide")
-    db.run("ip address del 10.2.0.20/8 dev eth0; ip route del default")
-    db.run("ip link set eth0 arp off; ip link set eth0 arp on")
+    # The guest would restore a deleted default route.
+    db.run("ip route replace default dev lo; ip link set eth0 arp off; ip link set eth0 arp on")
     assert_says(probed(stack, "web", nic, 80), "silent", "also to an echo request")
+    db.run("ip address add 10.2.0.20/8 dev eth0")
+    assert_says(probed(stack, "web", nic, 80), "wrong-mask", "its mask is too wide")
     assert "SYN_RECV" not in db.run("netstat -tan")[1] + web.run("netstat -tan")[1]
 
 
