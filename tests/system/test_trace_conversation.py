@@ -26,7 +26,7 @@ networks:
   vms: {subnets: [10.5.0.0/24, "2001:db8:2::/64"], gateway: [10.5.0.1, "2001:db8:2::1"]}
 routers:
   edge: {networks: web, outside: wan, nat: 192.0.2.10, routes: {to: default, via: 192.0.2.1}}
-  home: {networks: vms, through_host: true}
+  home: {networks: vms, through_host: true, routes: {to: 10.9.0.0/24, via: 10.5.0.11}}
 nodes:
   br0: {kind: bridge}
   up: {kind: uplink, bridge: br0, interface: to-isp, network: wan}
@@ -144,3 +144,11 @@ def test_verify_follows_the_reply_from_the_outside(site: Stack) -> None:
         assert not pings("a", FAR4, "-W0.3")
         differences = list_differences()
     assert differences and all(text.startswith("the reply does not come back") for text in differences)
+
+
+def test_a_packet_that_a_route_returns_to_its_sender_is_no_reply(site: Stack) -> None:
+    until_pinged("vm1", "10.5.0.1", "the gateway answers")
+    assert not pings("vm1", "10.9.0.5")
+    for options in ((), ("--tcp", "20")):
+        assert "returns to its source vm1:eth0" in site.cli("trace", "vm1", "10.9.0.5", *options, code=2)
+    assert "the switch itself replies" in site.cli("trace", "vm1", "10.5.0.1")

@@ -153,8 +153,6 @@ def judge_probe(packet: Packet, view: Document, fates: Fates, tally: Tally) -> N
         is_right = connect(packet) == outcome
     elif fate is None:
         is_right = outcome in ("not-sent", "error", "unanswered", "rejected")
-        # A trace takes a packet that a route returns to its sender for a reply, which the probe must notice.
-        is_right |= outcome == "diverged" and view["forth"]["verdict"] == "answered"
     else:
         is_right = outcome == ("refused" if fate.port == CLOSED_PORT else "answered")
         is_right &= not result.get("guest") or result["guest"] == f"{fate.receiver.namespace}:eth0"

@@ -9,6 +9,7 @@ from random import Random
 
 import httpx
 
+from tests.support.commands import inside
 from tests.support.differential.addresses import HOST_ADDRESSES, ROUTED_BY_INTERNET, THROUGH_HOST, WANS
 from tests.support.differential.disturbances import without_stopped_endpoint
 from tests.support.differential.draft import Document, list_interfaces
@@ -32,6 +33,7 @@ from tests.support.differential.packets import (
     send_once,
 )
 from tests.support.differential.tally import Tally
+from vswitchctl.runtime.time_scale import scaled
 
 _SOURCE_PORTS = cycle(range(61000, 65000))
 """No other sender uses the same port, so source NAT keeps it."""
@@ -155,6 +157,10 @@ def _judge_trace(
         is_right = not receivers and any(text in view["detail"] for text in _NO_NEXT_HOP)
     elif not view["delivered"]:
         is_right = not receivers
+    elif view["forth"]["verdict"] == "answered":  # The fates omit the replies of routers.
+        options = ("-c1", f"-w{scaled(5):.0f}", "-I", packet.source.address, packet.destination)
+        told = inside("ping", *options, namespace=packet.source.namespace, check=False)
+        is_right = protocol == "icmp" and " 1 received" in told
     elif view["to"].endswith(":eth0"):
         # The fates omit the connections of an endpoint to its own outside address.
         names = [receiver.namespace for receiver in receivers] or [packet.source.namespace]

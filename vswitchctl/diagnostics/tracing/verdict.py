@@ -14,7 +14,7 @@ from vswitchctl.diagnostics.tracing.decision import Decision, Destination, Drop,
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
 from vswitchctl.diagnostics.tracing.losses import Loss, Losses
-from vswitchctl.diagnostics.tracing.packet import Packet
+from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.walk import NO_STEP, Unanswered, Walk
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.document.nodes import LinuxBridge, Uplink
@@ -101,8 +101,10 @@ class Judge(FlowOrigins):
         if source.end in walk.reached or (source.via and source.via in walk.reached):
             receiver = source.end if source.end in walk.reached else source.via
             step = walk.reached[receiver]
-            expects_endpoint = goal.end
-            if not expects_endpoint:
+            # A route can lead back to the sender, whereas a reply has another destination than its request.
+            _, destination = Packet(walk.arrived[receiver]).addresses
+            is_routed_back = bool(destination) and destination == address_of(packet.addresses[1])
+            if not goal.end and not is_routed_back:
                 return Decision("answered", f"the switch itself replies to {source.name}", step)
             return Decision(
                 "elsewhere", f"the packet returns to its source {source.end}, and does not reach {to}", step
