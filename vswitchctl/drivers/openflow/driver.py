@@ -22,12 +22,13 @@ from vswitchctl.drivers.openflow.counters import (
 )
 from vswitchctl.drivers.openflow.deleted_flows import Counts, DeletedFlowCounts, add_flows
 from vswitchctl.drivers.openflow.dump_portions import (
+    Portion,
     add_table_counts,
     bodies,
     dump_all_flows,
     flows_of,
-    request_portions,
-    split_tables,
+    request_tables,
+    request_together,
 )
 from vswitchctl.drivers.openflow.groups import Group, read_groups
 from vswitchctl.drivers.openflow.meters import ObservedMeters, program_meters, read_meters, request_multipart
@@ -49,7 +50,6 @@ from vswitchctl.drivers.openflow.session import LocalTransports, Sessions, Trans
 from vswitchctl.drivers.openflow.wire import (
     MessageType,
     barrier,
-    flow_request,
     flush_zone,
     group_stats_request,
     port_names_request,
@@ -243,11 +243,7 @@ class OpenFlowDriver:
         """
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
             totals = self._deleted_counts.of(bridge)
-            xids = channel.reserve(len(tables))
-            channel.send(
-                [b"".join(flow_request(xid, table) for xid, table in zip(xids, tables, strict=True))]
-            )
-            for body in bodies(channel, xids[-1], self._limits.silence):
+            for body in request_together(channel, list(map(Portion, tables)), self._limits.silence):
                 add_counts(totals, body)
         return totals
 
@@ -271,8 +267,7 @@ class OpenFlowDriver:
                 ports.update(parse_port_stats(body))
             for body in bodies(channel, tables_xid, self._limits.silence):
                 add_table_counts(flows_per_table, body)
-            portions = split_tables(flows_per_table, tables)
-            for body in request_portions(channel, portions, self._limits.silence):
+            for body in request_tables(channel, flows_per_table, tables, self._limits.silence):
                 add_counts(counts_by_cookie, body)
         return BridgeCounts(ports, flows_per_table, counts_by_cookie, moment)
 

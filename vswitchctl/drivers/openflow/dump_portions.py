@@ -12,10 +12,10 @@ import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import chain
+from struct import iter_unpack
 from typing import NamedTuple
 
 from os_ken.ofproto import ofproto_v1_4 as ofp
-from os_ken.ofproto import ofproto_v1_4_parser as parser
 
 from vswitchctl.drivers.openflow.channel import Channel
 from vswitchctl.drivers.openflow.observed import MalformedReplyError
@@ -117,10 +117,9 @@ def add_table_counts(counts: dict[int, int], body: bytes) -> None:
         raise MalformedReplyError(
             f"a reply of {len(body)} bytes is not a valid list of ofp_table_stats structures"
         )
-    for offset in range(0, len(body), ofp.OFP_TABLE_STATS_SIZE):
-        stats = parser.OFPTableStats.parser(body, offset)
-        if stats.active_count:
-            counts[stats.table_id] = stats.active_count
+    for table, flows, _lookups, _matches in iter_unpack(ofp.OFP_TABLE_STATS_PACK_STR, body):
+        if flows:
+            counts[table] = flows
 
 
 def bodies(channel: Channel, last: int, timeout: float, what: str = "flows") -> Iterator[bytes]:
@@ -170,6 +169,24 @@ def request_portions(
     yield from pending_bodies
 
 
+def request_together(channel: Channel, wanted: Sequence[Portion], timeout: float) -> Iterator[bytes]:
+    """Send all requests at once, so that they share a turn of the switch's main loop. Return the bodies."""
+    if not wanted:
+        return iter(())
+    xids = channel.reserve(len(wanted))
+    channel.send([b"".join(flow_request(xid, *portion) for xid, portion in zip(xids, wanted, strict=True))])
+    return bodies(channel, xids[-1], timeout)
+
+
+def request_tables(
+    channel: Channel, counts: Mapping[int, int], tables: Collection[int], timeout: float
+) -> Iterator[bytes]:
+    """Request the flows of some tables, with pauses only if they are many. `counts` has the tables' sizes."""
+    is_small = sum(counts.get(table, 0) for table in tables) <= MAX_PORTION_FLOWS
+    request = request_together if is_small else request_portions
+    return request(channel, split_tables(counts, tables), timeout)
+
+
 def count_flows(channel: Channel, timeout: float) -> dict[int, int]:
     """Return the number of flows in each table that has some."""
     xid = channel.reserve(1).start
@@ -188,13 +205,13 @@ def dump_all_flows(
     If `tables` is None, all tables are dumped.
     """
     counts = count_flows(channel, timeout)
-    dump_portions = portions(counts) if tables is None else split_tables(counts, tables)
-    yield from request_portions(channel, dump_portions, timeout)
+    if tables is None:
+        yield from request_portions(channel, portions(counts), timeout)
+    else:
+        yield from request_tables(channel, counts, tables, timeout)
 
 
 def flows_of(channel: Channel, cookies: Collection[int], timeout: float) -> Iterator[bytes]:
     """Request the flows that have the given cookies, and return the bodies of the replies."""
-    xids = channel.reserve(len(cookies))
-    requests = zip(xids, sorted(cookies), strict=True)
-    channel.send([b"".join(flow_request(xid, ALL_TABLES, cookie, WHOLE_COOKIE) for xid, cookie in requests)])
-    return bodies(channel, xids[-1], timeout)
+    wanted = [Portion(ALL_TABLES, cookie, WHOLE_COOKIE) for cookie in sorted(cookies)]
+    return request_together(channel, wanted, timeout)
