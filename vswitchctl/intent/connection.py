@@ -118,7 +118,7 @@ class IntentIdl(ReplicaIdl):
         """Record that a row was added, changed or deleted.
 
         The ovs library calls this method in the connection's thread with the lock held. For a changed row,
-        `updates` contains the old values of the changed columns.
+        `updates` names the changed columns.
         """
         table = row._table.name
         self.unsaved.note(table, row.uuid, None if updates is None else updates._data)

@@ -255,3 +255,29 @@ def test_one_more_reference_does_not_convert_the_other_references(quick_rows: Ca
 
     quick_rows()
     assert count_calls(2000) < 1.3 * count_calls(20)
+
+
+def _change_marks(kind: str, pairs: Iterable[tuple[int, int]]) -> dict[str, Any]:
+    marks = [[str(key), str(value)] for key, value in pairs]
+    return {"Port": {PORT: {kind: {"external_ids": ["map", marks]}}}}
+
+
+def test_a_map_changes_as_in_ovs_also_after_an_invalid_diff(quick_rows: Callable[[], None]) -> None:
+    random = Random(1)
+    updates = [_change_marks("initial", [(0, 0)]), {"Port": {PORT: {"modify": {"external_ids": 5}}}}]
+    for _ in range(30):
+        keys = random.sample(range(8), 3)
+        updates.append(_change_marks("modify", [(key, random.randrange(2)) for key in keys]))
+    histories = [updates[:count] for count in range(1, len(updates))]
+    own = [contents(replica(idl.Idl, *history)) for history in histories]
+    quick_rows()
+    assert [contents(replica(Quick, *history)) for history in histories] == own
+
+
+def test_one_more_key_does_not_convert_the_rest_of_a_map(quick_rows: Callable[[], None]) -> None:
+    def count_calls(size: int) -> int:
+        quick = replica(Quick, _change_marks("initial", enumerate(range(size))), _change_marks("modify", []))
+        return calls(lambda: quick._Idl__parse_update(_change_marks("modify", [(9, 0)]), idl.OVSDB_UPDATE3))
+
+    quick_rows()
+    assert count_calls(2000) < 1.3 * count_calls(20)

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 import logging
 import marshal
+from bisect import bisect_left
 from collections.abc import Collection, Container, Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 from uuid import UUID
 
@@ -18,7 +20,7 @@ from ovs.db import error, idl
 from ovs.db.data import Atom, Datum
 from ovs.db.types import BooleanType, IntegerType, StringType, UuidType
 
-from vswitchctl.drivers.ovsidl.uuid_set import UuidSet
+from vswitchctl.runtime.differences import without_keys
 from vswitchctl.runtime.memo import function_cache
 
 LOG = logging.getLogger(__name__)
@@ -74,6 +76,11 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         """Return a copy of the columns without parsing them. `snapshot_to_json` converts the copy."""
         return self._received or dict(dict.items(self))
 
+    def apply_diff(self, name: str, diff: Datum) -> None:
+        """Change a set or a map as `update2` in ovsdb-server(7) describes. Readers keep the old object."""
+        apply = _apply_map_diff if diff.type.is_map() else _apply_set_diff
+        dict.__setitem__(self, name, apply(self.plain(name), _from_datum(diff)))
+
     def _parse_row(self, received: Mapping[str, Any]) -> None:
         """Parse the columns of a received OVSDB row.
 
@@ -125,9 +132,26 @@ class PlainColumns(_Columns):  # type: ignore[misc]
             return default
 
 
+def _apply_map_diff(old: Mapping[Any, Any], diff: Mapping[Any, Any]) -> dict[Any, Any]:
+    new = {**old, **diff}
+    for key, value in diff.items():
+        if old.get(key) == value:
+            del new[key]
+    return new
+
+
+def _apply_set_diff(old: tuple[Any, ...], diff: tuple[Any, ...]) -> tuple[Any, ...]:
+    elements = list(old)
+    for element in diff:
+        index = bisect_left(elements, element)
+        if index < len(elements) and elements[index] == element:
+            del elements[index]
+        else:
+            elements.insert(index, element)
+    return tuple(elements)
+
+
 def _from_datum(datum: Datum) -> Any:
-    if isinstance(datum, UuidSet):
-        return datum.uuids
     kind = datum.type
     values = datum.values
     if kind.is_map():
@@ -142,8 +166,6 @@ def _to_datum(kind: Any, value: Any) -> Datum:
     if kind.is_map():
         value_type = kind.value.type
         return Datum(kind, {Atom(key_type, item): Atom(value_type, mapped) for item, mapped in value.items()})
-    if key_type is UuidType and kind.n_max > 1:
-        return UuidSet(kind, value)
     items = (value,) if kind.is_scalar() else value
     return Datum(kind, dict.fromkeys(Atom(key_type, item) for item in items))
 
@@ -321,7 +343,7 @@ class QuickParser:
     """A mixin that speeds up the `ovs` client by parsing rows and default values only on demand.
 
     The server omits default values (ovsdb-server(7)), and the library normally fills them all in. The mixin
-    overrides two private methods. If the library renames them, the client is slower but still works.
+    overrides three private methods. If the library renames them, the client is slower but still works.
     """
 
     def preload_row(self, table: Any, uuid: UUID, columns: dict[str, Any]) -> None:
@@ -335,6 +357,20 @@ class QuickParser:
 
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
         """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""
+
+    def _Idl__apply_diff(self, table: Any, row: Any, row_diff: Any) -> dict[str, Any]:
+        """Change sets and maps without converting their other elements, and return the changed columns.
+
+        Unlike the library's result, this one lacks the old values of sets and maps.
+        """
+        applied: dict[str, Any] = {}
+        for name, diff in row_diff.items():
+            if name in table.kinds and table.kinds[name].n_max > 1:
+                with suppress(error.Error):  # The library reports an invalid value below.
+                    row._data.apply_diff(name, Datum.from_json(table.kinds[name], diff))
+                    applied[name] = None
+        others = super()._Idl__apply_diff(table, row, without_keys(row_diff, applied))  # type: ignore[misc]
+        return {**applied, **others}
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         """Let the library apply a change to an existing row, but store a new row without parsing it."""
