@@ -220,7 +220,7 @@ class Qos(BuiltFromParts):
                 yield Part(port.ofport, (port, port.limits, bool(versions)), _port_flows)
         if inside:
             for tenant, networks in group_by(switch.networks, attrgetter("tenant")).items():
-                scope = switch.owner, networks, inside.subnets[tenant]
+                scope = switch.owner, [network.tag for network in networks], inside.subnets[tenant]
                 yield Part(("inside", tenant), scope, outside_counts.inside_flows)
         defaults = cookie(switch.owner), bool(switch.networks), limits, bool(inside)
         yield Part("defaults", defaults, _default_flows)

@@ -9,7 +9,7 @@ from openflow_apps.acl.rules import FAMILIES
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.meter import Meter, counter_id
 from vswitchctl.model.state.owner import Owner
-from vswitchctl.model.switch import Switch, SwitchNetwork, SwitchPort
+from vswitchctl.model.switch import Switch, SwitchPort
 from vswitchctl.pipeline import meters
 from vswitchctl.pipeline.actions import conjunction
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
@@ -28,18 +28,18 @@ _NO_LIMIT = meters.packets(10**9, 10**9)
 _PEERS = {OUTSIDE_FROM: {4: IPV4_DST, 6: IPV6_DST}, OUTSIDE_TO: {4: IPV4_SRC, 6: IPV6_SRC}}
 
 
-def inside_flows(owner: Owner, networks: list[SwitchNetwork], subnets: Iterable[str]) -> Iterator[Flow]:
+def inside_flows(owner: Owner, tags: list[int], subnets: Iterable[str]) -> Iterator[Flow]:
     """Keep the traffic between the networks of one tenant and its inside subnets from being counted.
 
     Tenants can have the same subnet, so each has its own priority and conjunctive match (ovs-fields(7)).
     """
-    number = networks[0].tag
+    number = tags[0]
     priority = INSIDE + number
     own = cookie(owner)
     for table, peers in _PEERS.items():
         yield flow(table, priority, {CONJ_ID: number}, cookie=own)
-        for network in networks:
-            yield flow(table, priority, {NETWORK: network.tag}, [conjunction(number, 1, 2)], cookie=own)
+        for tag in tags:
+            yield flow(table, priority, {NETWORK: tag}, [conjunction(number, 1, 2)], cookie=own)
         for subnet in map(ip_network, subnets):
             prefix = int(subnet.network_address), int(subnet.netmask)
             match: Match = {ETH_TYPE: FAMILIES[subnet.version], peers[subnet.version]: prefix}

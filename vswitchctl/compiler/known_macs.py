@@ -137,7 +137,8 @@ def mac_tables(
             parts[bridge].append(MacTable(sent_on=tuple(_sent_on_other_paths(bridge, view, numbers))))
     for location in chain.from_iterable(feature_macs.values()):
         for bridge in location.bridges:
-            parts[bridge].append(_location_table(plan, numbers, bridge, location))
+            key = bridge, location.network, location.mac
+            parts[bridge].append(items.get(key, _location_table, plan, numbers, bridge, location))
     return {bridge: _merge(parts[bridge]) for bridge in plan.bridges}
 
 

@@ -20,7 +20,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
-from vswitchctl.runtime.differences import only_keys, replaced_keys
+from vswitchctl.runtime.differences import look_up_each, replaced_keys
 
 __all__ = [
     "CountedFlow",
@@ -164,8 +164,8 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
             if old_parts is new_parts:
                 continue
             changed = replaced_keys(old_parts, new_parts)
-            for flows in only_keys(old_parts, changed).values():
+            for flows in look_up_each(old_parts, changed).values():
                 old_flows.update(flows)
-            for flows in only_keys(new_parts, changed).values():
+            for flows in look_up_each(new_parts, changed).values():
                 new_flows.update(flows)
         return old_flows, new_flows

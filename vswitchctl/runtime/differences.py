@@ -7,9 +7,9 @@ interpreter's built-in functions, and so take a tenth of the time of a Python lo
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping
-from itertools import compress, repeat
-from operator import is_not
-from typing import Final, TypeVar
+from itertools import compress, islice, repeat
+from operator import eq, is_, is_not
+from typing import Any, Final, TypeVar
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -32,6 +32,23 @@ def replaced_keys(before: Mapping[K, object], now: Mapping[K, object]) -> set[K]
 def changed_keys(before: Mapping[K, object], now: Mapping[K, object]) -> set[K]:
     """Return the keys that were added or removed, or whose value is no longer equal."""
     return {key for key in replaced_keys(before, now) if before.get(key, _MISSING) != now.get(key, _MISSING)}
+
+
+def begins_with(entries: Any, start: Any) -> bool:
+    """Check whether a dict or a sequence begins with the very objects of another, under the same keys."""
+    if len(start) > len(entries):
+        return False
+    if entries is start:
+        return True
+    if isinstance(entries, dict):
+        has_same_values = all(map(is_, start.values(), entries.values()))
+        return has_same_values and all(map(eq, start.keys(), entries.keys()))
+    return all(map(is_, start, entries))
+
+
+def entries_after(entries: Any, count: int) -> Iterable[Any]:
+    """Return the items of a dict, or the elements of a sequence, without the first `count` ones."""
+    return islice(entries.items(), count, None) if isinstance(entries, dict) else entries[count:]
 
 
 def only_keys(entries: Mapping[K, V], keys: Container[K]) -> dict[K, V]:

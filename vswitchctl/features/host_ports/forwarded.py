@@ -11,22 +11,12 @@ from collections.abc import Iterable, Mapping
 from vswitchctl.drivers.through_host.cleanup import remove_table
 from vswitchctl.drivers.through_host.held_copy import HeldCopy
 from vswitchctl.drivers.through_host.table import HOST_PORTS, Table
-from vswitchctl.model.derived import PLACEMENT, derived
+from vswitchctl.model.document.node_index import nodes_of_type
 from vswitchctl.model.document.nodes import HostPort
 from vswitchctl.model.document.placement import is_here, placement
-from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import interface_id
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
-
-
-@derived(*PLACEMENT)
-def _closed_ports(topology: Topology) -> dict[str, HostPort]:
-    return {
-        name: node
-        for name, node in topology.nodes.items()
-        if type(node) is HostPort and not node.admit_forwarded
-    }
 
 
 def _rules(devices: Iterable[str]) -> str:
@@ -52,8 +42,9 @@ class ForwardedPackets(HostSetting[str, bool]):
         wanted = {}
         for stored in inputs.intent.values():
             topology = stored.topology
-            for name, node in _closed_ports(topology).items():
-                if is_here(placement(topology).get(name, ""), inputs.host, stored.home):
+            for name, node in nodes_of_type(topology, HostPort).items():
+                is_local = is_here(placement(topology).get(name, ""), inputs.host, stored.home)
+                if is_local and not node.admit_forwarded:
                     for device in node.interfaces:
                         wanted[device] = Wanted(True, Owner(topology.name, interface_id(name, device)))
         return wanted
