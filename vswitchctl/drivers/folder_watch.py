@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from vswitchctl.drivers.netlink.kernel import Inotify
+from vswitchctl.drivers.inotify import Inotify
 
 
 class FolderWatch:

@@ -20,6 +20,9 @@ MS_PRIVATE = 1 << 18
 MS_SLAVE = 1 << 19
 MS_SHARED = 1 << 20
 
+MNT_DETACH = 2
+"""This flag requests a lazy unmount, as described in umount2(2)."""
+
 HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET
 """The clone(2) flags that create the Linux namespaces of a simulated host."""
 
@@ -62,12 +65,12 @@ def unshare(kinds: int = CLONE_NEWNET) -> None:
 
 def mount(source: str, target: str, kind: str = "none", options: str = "", *, flags: int = 0) -> None:
     """Mount a file system, create a bind mount or change an existing mount, depending on `flags`."""
-    result = LIBC.mount(source.encode(), target.encode(), kind.encode(), flags, options.encode())
+    result = LIBC.mount(os.fsencode(source), os.fsencode(target), kind.encode(), flags, options.encode())
     check_result(result, f"mount {target}")
 
 
-def unmount(target: str) -> None:
-    check_result(LIBC.umount(target.encode()), f"umount {target}")
+def unmount(target: str, *, flags: int = 0) -> None:
+    check_result(LIBC.umount2(os.fsencode(target), flags), f"umount {target}")
 
 
 def open_without_mounts(directory: str) -> int:

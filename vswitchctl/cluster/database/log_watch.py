@@ -14,7 +14,7 @@ from typing import Final
 from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
 from vswitchctl.cluster.database.status_text import parse_status
 from vswitchctl.drivers.folder_watch import FolderWatch
-from vswitchctl.drivers.netlink.kernel import IN_MODIFY, IN_MOVED_TO
+from vswitchctl.drivers.inotify import IN_MODIFY, IN_MOVED_TO
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.rejoin import Membership

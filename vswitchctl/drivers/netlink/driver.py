@@ -13,6 +13,7 @@ from itertools import chain
 
 from pyroute2.netlink import rtnl
 
+from vswitchctl.drivers.inotify import Inotify
 from vswitchctl.drivers.netlink import kernel, shaping
 from vswitchctl.drivers.netlink.channel import ROOT_EVENTS, Channel
 from vswitchctl.drivers.netlink.device_usage import device_uses
@@ -109,7 +110,7 @@ class NetlinkDriver:
         self._closing = False
         raise_file_limit()
         kernel.prepare_netns_dir()
-        self._directory = kernel.Inotify(NETNS_DIR)
+        self._directory = Inotify(NETNS_DIR)
         self._wake_read, self._wake_write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         # Each `Mounts` reports a change only once, so the event thread and the readers need one each.
         self._mounts = Mounts()

@@ -8,8 +8,8 @@ from ipaddress import ip_address, ip_interface
 from typing import Final
 
 from vswitchctl.drivers.folder_watch import FolderWatch
+from vswitchctl.drivers.inotify import IN_CREATE, IN_DELETE, IN_MOVED_TO
 from vswitchctl.drivers.libvirt import lease_file
-from vswitchctl.drivers.netlink.kernel import IN_CREATE, IN_DELETE, IN_MOVED_TO
 from vswitchctl.model.state.adopted_networks import NO_ADOPTIONS, AdoptedFacts, AdoptedLease, Adoptions
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Intent
