@@ -10,8 +10,10 @@ import sys
 from gevent import monkey
 
 from vswitchctl.app_runner.launch import Options
+from vswitchctl.runtime.process_name import set_process_name
 
-options = Options(*json.loads(sys.argv[1]))
+set_process_name(sys.argv[1])
+options = Options(*json.loads(sys.argv[2]))
 # As under Ryu, the threads of `threading` are green, so they can send messages. A debugger needs real ones.
 has_green_threading = ["--enable-debugger"] not in options.settings
 monkey.patch_all(thread=has_green_threading, queue=has_green_threading)

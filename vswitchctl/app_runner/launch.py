@@ -9,6 +9,8 @@ import sys
 from pathlib import Path
 from typing import NamedTuple, NoReturn
 
+from vswitchctl.runtime.process_name import process_name
+
 
 class Options(NamedTuple):
     apps: list[str]
@@ -62,6 +64,17 @@ def default_address() -> str:
 
 
 def become_manager(options: Options) -> NoReturn:
-    """Replace this process with a new interpreter, which has imported nothing that gevent patches."""
-    arguments = [sys.executable, "-u", "-P", "-m", "vswitchctl.app_runner", json.dumps(options)]
+    """Replace this process with a new interpreter, which has imported nothing that gevent patches.
+
+    The process keeps its name, so that `killall ryu-manager` and `pkill -f ryu-manager` end it in a sandbox.
+    """
+    arguments = [
+        sys.executable,
+        "-u",
+        "-P",
+        "-m",
+        "vswitchctl.app_runner",
+        process_name(),
+        json.dumps(options),
+    ]
     os.execv(sys.executable, arguments)  # noqa: S606

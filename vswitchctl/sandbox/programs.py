@@ -7,6 +7,7 @@ import shlex
 import shutil
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -20,13 +21,8 @@ _SCRIPTS: Final = Path(__file__).with_name("scripts")
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _ALWAYS_SUPPLIED: Final = ("sudo", "xhost")
 
-_APP: Final = (sys.executable, "-P", "-m", "vswitchctl.cli.main", "app")
-_SUBSTITUTES: Final = {
-    "controller": ("ovs-testcontroller",),
-    "ryu": _APP,
-    "ryu-manager": (*_APP, "run"),
-}
-"""Mininet runs these programs, which Debian lacks. One that is installed gets no substitute."""
+_RYU_PROGRAMS: Final = ("ryu", "ryu-manager", "osken-manager")
+"""Mininet and handouts run these programs. One that is installed gets no substitute."""
 
 
 def install_programs() -> None:
@@ -44,6 +40,15 @@ def install_programs() -> None:
     for program in host_programs.iterdir():
         if program.name not in scripts:
             (PROGRAMS / program.name).symlink_to(program.readlink() if program.is_symlink() else program)
+    _link_controller(search_path)
+
+
+def _link_controller(search_path: str) -> None:
+    """Supply Mininet's default controller. Unlike a script, a link gives it the name that `mn -c` kills."""
+    substitute = shutil.which("ovs-testcontroller", path=search_path)
+    if substitute and not shutil.which("controller", path=search_path):
+        with suppress(FileExistsError):  # The host has a file of that name that is no program.
+            (PROGRAMS / "controller").symlink_to(substitute)
 
 
 def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
@@ -54,8 +59,9 @@ def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
             variables = {"original": original, "python": sys.executable, "system_path": _SYSTEM_PATH}
             settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
             yield script.name, f"#!/bin/sh\n{settings}{script.read_text()}"
-    for name, command in _SUBSTITUTES.items():
-        if shutil.which(command[0], path=search_path) and not shutil.which(name, path=search_path):
+    for name in _RYU_PROGRAMS:
+        if not shutil.which(name, path=search_path):
+            command = (sys.executable, "-P", "-m", "vswitchctl.cli.ryu_programs", name)
             yield name, f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n'
     if not shutil.which("python", path=_SYSTEM_PATH):  # That of a virtual environment would lack Mininet.
         yield "python", '#!/bin/sh\nexec python3 "$@"\n'
