@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ import pytest
 
 from tests.support.ordinary_users import User
 from tests.support.waiting import until
+from vswitchctl.sandbox.host_entries import MAX_ENTRIES
 
 pytestmark = pytest.mark.userspace_only
 
@@ -52,6 +54,17 @@ net["h2"].popen(["touch", os.path.abspath("spawned")]).wait()
 net.stop()
 """
 
+DHCP_LAB = """
+from mininet.net import Mininet
+from mininet.topo import SingleSwitchTopo
+
+net = Mininet(SingleSwitchTopo(2), waitConnected=True)
+net.start()
+net["h1"].cmdPrint("dnsmasq -F 10.0.0.50,10.0.0.50 -O 6,10.0.0.53 --no-ping --log-facility /var/log/dns.log")
+print(net["h2"].cmd("ifconfig h2-eth0 0; timeout 20 dhclient h2-eth0; ip address"))
+net.stop()
+"""
+
 HANDOUT = """
 cat >steps <<END
 h1 ping -i 0.2 -w 400 -s $SIZE h2 >/tmp/ping.out &
@@ -82,7 +95,10 @@ def prefix() -> Iterator[str]:
     with tempfile.NamedTemporaryFile(dir=TMP) as reserved:
         yield reserved.name
         for file in TMP.glob(f"{Path(reserved.name).name}.*"):
-            file.unlink()
+            if file.is_dir() and not file.is_symlink():
+                shutil.rmtree(file)
+            else:
+                file.unlink()
 
 
 @pytest.mark.ci
@@ -141,7 +157,6 @@ def test_the_clean_up_deletes_nothing_outside_and_the_files_in_tmp_survive(user:
         sudo mn -c
         echo inside >{prefix}.log
         echo edited >>{prefix}.txt
-        rm {prefix}.txt
     """)
     assert Path(f"{prefix}.log").read_text() == Path(f"{prefix}.out").read_text() == "mine\n"
     assert Path(f"{prefix}.txt").read_text() == "mine\nedited\n"
@@ -151,6 +166,105 @@ def test_the_clean_up_deletes_nothing_outside_and_the_files_in_tmp_survive(user:
     assert (file.read_text(), kept.stat().st_mode & 0o777) == ("inside\n", 0o700)
     file.unlink()
     kept.rmdir()
+
+
+def test_the_files_of_the_hosts_tmp_are_real_files_and_outlast_the_lab(user: User, prefix: str) -> None:
+    user.run(
+        "sh",
+        "-ec",
+        f"""
+        mkdir {prefix}.dir "{prefix}.$(printf '\\377')"
+        touch {prefix}.dir/empty
+        for file in {prefix}.dir/lab.py {prefix}.dir/notes.log {prefix}.txt {prefix}.moved; do
+            echo original >$file
+        done
+        ln -s {prefix}.txt {prefix}.link
+    """,
+    )
+    printed = user.in_sandbox(f"""
+        cp -r {prefix}.dir mine; echo solution >mine/lab.py
+        cp -a {prefix}.txt copy; echo solution >copy
+        cp -a {prefix}.link link
+        tar cf all.tar {prefix}.dir/lab.py {prefix}.txt
+        mv {prefix}.moved moved || true
+        sed -i s/original/edited/ {prefix}.dir/notes.log
+        sed -i s/original/edited/ {prefix}.txt || echo refused
+        sudo mn -c
+        mount --make-rshared /
+    """)
+    assert "refused" in printed
+    assert "are now in" not in printed
+    assert Path(f"{prefix}.dir/lab.py").read_text() == Path(f"{prefix}.txt").read_text() == "original\n"
+    assert Path(f"{prefix}.dir/notes.log").read_text() == "edited\n"
+    assert Path(f"{prefix}.dir/empty").exists()
+    assert user.run("cat", "mine/lab.py", "moved", "link") == "solution\noriginal\noriginal\n"
+    assert user.run("tar", "xOPf", "all.tar") == "original\n" * 2
+
+
+def test_a_lab_follows_a_file_that_the_host_replaces_or_deletes(user: User, prefix: str) -> None:
+    user.run("sh", "-ec", f"echo old >{prefix}.txt; echo old >{prefix}.gone")
+    user.in_sandbox(f"""
+        sed -i s/old/new/ /run/host{prefix}.txt
+        rm /run/host{prefix}.gone
+        timeout 10 sh -c 'until grep new {prefix}.txt && ! test -e {prefix}.gone; do sleep 0.1; done'
+        echo more >>{prefix}.txt
+    """)
+    assert Path(f"{prefix}.txt").read_text() == "new\nmore\n"
+
+
+def test_a_crowded_tmp_hides_no_file_of_the_user(user: User, prefix: str) -> None:
+    user.run("sh", "-c", f"echo mine >{prefix}.txt")
+    for number in range(MAX_ENTRIES + 1):
+        Path(f"{prefix}.{number}").touch()
+    printed = user.in_sandbox(
+        f"cat {prefix}.txt; touch {prefix}.empty; ls /run/host/tmp/*/{Path(prefix).name}.empty"
+    )
+    content, file = printed.splitlines()[-2:]
+    assert content == "mine"
+    assert not Path(file.removeprefix("/run/host")).parent.exists()
+
+
+def test_a_handout_gets_a_lease_and_changes_system_files_only_in_its_lab(user: User) -> None:
+    files = [Path("/etc", name) for name in ("hosts", "resolv.conf", "dhcp/dhclient.conf")]
+    before = [file.read_text() for file in files]
+    user.save("lab.py", DHCP_LAB)
+    printed = user.in_sandbox("""
+        echo 10.0.0.1 web.example | sudo tee -a /etc/hosts >/dev/null
+        sudo sed -i '1i timeout 15;' /etc/dhcp/dhclient.conf
+        sudo python3 lab.py
+        getent hosts web.example localhost
+        cat /etc/resolv.conf /var/lib/dhcp/dhclient.leases /var/lib/misc/dnsmasq.leases /var/log/dns.log
+    """)
+    for text in (
+        "inet 10.0.0.50/",
+        "nameserver 10.0.0.53",
+        "fixed-address 10.0.0.50",
+        "DHCPACK",
+        "web.example",
+    ):
+        assert text in printed
+    assert [file.read_text() for file in files] == before
+    assert not Path("/var/log/dns.log").exists()
+
+
+def test_the_controllers_have_the_names_by_which_handouts_end_them(user: User) -> None:
+    printed = user.in_sandbox("""
+        ryu-manager --version
+        osken-manager --version
+        start() {
+            $1 ryu.app.simple_switch_13 >$1.log 2>&1 &
+            timeout 30 sh -c "until grep -q 6633 $1.log; do sleep 0.1; done"
+        }
+        start osken-manager
+        pgrep -f osken-manager | grep -x $!
+        killall --wait osken-manager
+        start ryu-manager
+        controller ptcp:7000 &
+        sudo mn -c
+        echo "listening: $(ss -Hltn 'sport = 6653 or sport = 7000')."
+    """)
+    assert re.search(r"(?m)^ryu-manager .*os-ken \d.*\nosken-manager .*os-ken \d", printed)
+    assert "listening: ." in printed
 
 
 def test_a_second_terminal_sees_new_files_and_a_killed_lab_leaves_no_directory(

@@ -42,7 +42,6 @@ def keep_host_directory(directory: Path) -> Path:
 
 
 def _replace_run() -> None:
-    resolv_conf = Path("/etc/resolv.conf").resolve()
     host_run = os.open("/run", os.O_PATH)
     mount("tmpfs", "/run", "tmpfs", "mode=755")
     for name in _KEPT_IN_RUN:
@@ -54,9 +53,6 @@ def _replace_run() -> None:
     DIRECTORY.mkdir()
     Path("/run/lock").mkdir()
     Path("/run/openvswitch").symlink_to("vswitchctl/ovs")  # ovs-vsctl and ovs-ofctl look there.
-    if resolv_conf.is_relative_to("/run"):  # `exec` can only mount over a file that exists.
-        resolv_conf.parent.mkdir(parents=True, exist_ok=True)
-        resolv_conf.touch()
 
 
 def _hide_app_sockets() -> None:

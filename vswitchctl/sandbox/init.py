@@ -27,6 +27,7 @@ from vswitchctl.sandbox.ports import HostPorts
 from vswitchctl.sandbox.private_tmp import PrivateTmp
 from vswitchctl.sandbox.programs import install_programs
 from vswitchctl.sandbox.requirements import explain_refusal
+from vswitchctl.sandbox.system_files import copy_system_files
 
 # These numbers are from linux/sockios.h and linux/if.h.
 _SIOCSIFFLAGS: Final = 0x8914
@@ -61,6 +62,7 @@ def _create_namespaces() -> _Server:
     with socket.socket() as control:
         fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
     mount_private_files()
+    copy_system_files()
     install_programs()
     server = _Server(ports, PrivateTmp())
     os.write(writing_end, b"1")
@@ -88,7 +90,7 @@ class _Server:
                 continue
             with self._lock:
                 self._sessions += 1
-                self._tmp.link_host_files()
+                self._tmp.show_host_files()
             Thread(target=self._serve_session, args=(connection,), daemon=True).start()
 
     def _serve_session(self, connection: socket.socket) -> None:

@@ -1,7 +1,6 @@
-"""Give a sandbox its own /tmp, in which the host's files appear as links.
+"""Give a sandbox its own /tmp, in which the host's files appear too.
 
-Mininet, tmux and handouts use fixed names there, and Mininet's clean-up deletes by pattern. A link lets a
-program use a file or a checkout in the host's /tmp, whereas `rm` removes only the link.
+Mininet, tmux and handouts use fixed names there, and Mininet's clean-up deletes by pattern.
 """
 
 from __future__ import annotations
@@ -9,21 +8,21 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.syscalls import MS_BIND, mount
 from vswitchctl.sandbox.files import HOST_FILES, keep_host_directory
+from vswitchctl.sandbox.host_entries import HostEntries
 
 TMP: Final = Path("/tmp")  # noqa: S108
 X_SOCKETS: Final = TMP / ".X11-unix"
 
 _PREFIX: Final = "vswitchctl-lab-"
 
-_NOT_LINKED: Final = (f"{_PREFIX}*", "tmux-*", "vconn*", "vlogs*", "*.out", "*.log")
-"""A lab would write through such a link. Mininet takes the last four for its own (mininet.clean)."""
+_LEFT_OUT: Final = (f"{_PREFIX}*", X_SOCKETS.name, "tmux-*", "vconn*", "vlogs*", "*.out", "*.log")
+"""A lab needs its own files of these names. Mininet overwrites and deletes the last four (mininet.clean)."""
 
 _CONTROLLER_LOG: Final = "c[0-9].log"
 """Each run of Mininet writes this file, so it does not count as a result."""
@@ -39,42 +38,30 @@ class PrivateTmp:
 
     def __init__(self) -> None:
         self._host = keep_host_directory(TMP)
+        self._files = HostEntries(self._host, TMP, _LEFT_OUT)
+        self._files.watch()
+        self._sockets = HostEntries(as_seen_inside(X_SOCKETS), X_SOCKETS)
         self._directory = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=self._host))
         mount(str(self._directory), str(TMP), flags=MS_BIND)
         X_SOCKETS.mkdir()
 
-    def link_host_files(self) -> None:
-        """Link the files that the host has now, unless the lab has its own of the same name."""
-        for directory in (TMP, X_SOCKETS):
-            with suppress(OSError):  # The host has no X server, or the lab has deleted the directory.
-                _link_entries(as_seen_inside(directory), directory)
+    def show_host_files(self) -> None:
+        """Show the files that the host has now, unless the lab has its own of the same name."""
+        self._files.refresh()
+        self._sockets.refresh()
 
     def release(self) -> Path | None:
-        """Remove the directory. If a file in it has content, return its path on the host instead."""
-        if not _has_content(self._directory):
-            shutil.rmtree(self._directory, ignore_errors=True)
-            return None
+        """Remove the directory. If a file in it has content, return its path on the host instead.
+
+        The host's files are mounted below /tmp only, so the directory's other path never leads into them.
+        """
+        self._files.withdraw()
+        self._sockets.withdraw()
         shutil.rmtree(self._directory / X_SOCKETS.name, ignore_errors=True)
-        for link in _list_links(self._directory):
-            link.unlink()
-        return TMP / self._directory.name
-
-
-def _link_entries(source: Path, directory: Path) -> None:
-    for link in _list_links(directory):
-        if not os.access(link, os.F_OK):
-            link.unlink()
-    for entry in source.iterdir():
-        is_usable = os.access(entry, os.R_OK) or os.access(entry, os.X_OK)
-        if is_usable and not any(fnmatch(entry.name, pattern) for pattern in _NOT_LINKED):
-            with suppress(FileExistsError):
-                (directory / entry.name).symlink_to(entry)
-
-
-def _list_links(directory: Path) -> list[Path]:
-    """Return the links to the host's files."""
-    links = [entry for entry in directory.iterdir() if entry.is_symlink()]
-    return [link for link in links if link.readlink().is_relative_to(HOST_FILES)]
+        if _has_content(self._directory):
+            return TMP / self._directory.name
+        shutil.rmtree(self._directory, ignore_errors=True)
+        return None
 
 
 def _has_content(directory: Path) -> bool:
