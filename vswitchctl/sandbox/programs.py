@@ -47,7 +47,7 @@ def _link_controller(search_path: str) -> None:
     """Supply Mininet's default controller. Unlike a script, a link gives it the name that `mn -c` kills."""
     substitute = shutil.which("ovs-testcontroller", path=search_path)
     if substitute and not shutil.which("controller", path=search_path):
-        with suppress(FileExistsError):  # The host has a file of that name that is no program.
+        with suppress(FileExistsError):  # The host has a file of that name that is not a program.
             (PROGRAMS / "controller").symlink_to(substitute)
 
 
