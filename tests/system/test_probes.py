@@ -53,6 +53,7 @@ def assert_verdict(result, outcome, guest, *words):
 def test_a_listener_a_closed_port_and_an_echo(site, version):
     told = site.cli("trace", "web", "db", "--tcp", "80", "--ip", str(version), "--send")
     assert "a service listens on port 80 of db" in told and "cannot see the source's own firewall" in told
+    assert "its own choice of address and route, which 'ip route get" in told
     told = site.cli("trace", "web", "db", "--tcp", "81", "--ip", str(version), "--send", code=2)
     assert "refuses port 81" in told and "ss -ltn" in told
     assert_verdict(probed(site, "web", "db", version=version), "answered", "", "db:eth0 answers the echo")
@@ -72,7 +73,11 @@ def test_a_plain_trace_sends_nothing_and_mentions_the_option(site):
         ("tcp dport 80 reject with icmpx admin-prohibited", "rejected", "'prohibited': its firewall rejects"),
         ("tcp dport 80 reject", "rejected", "its firewall rejects the packet;"),
         ("tcp dport 80 reject with tcp reset", "refused", "or its firewall rejects with a reset"),
-        ("tcp dport 80 drop", "silent", "it answers an echo request, so its firewall drops port 80"),
+        (
+            "tcp dport 80 drop",
+            "silent",
+            "it answers an echo request, so its firewall or policy routing drops",
+        ),
         (
             "ip protocol icmp drop; icmpv6 type echo-request drop; tcp dport 80 drop",
             "silent",
@@ -88,14 +93,14 @@ def test_the_firewall_of_the_destination(site, version, rule, outcome, words):
 @pytest.mark.parametrize(
     ("guest", "peer", "way", "outcome", "words"),
     [
-        ("db", "10.1.0.10", "via 10.2.0.254", "wrong-gateway", "10.2.0.254"),
-        ("db", "fd00:1::10", "via fd00:2::fe", "wrong-gateway", "fd00:2::fe"),
+        ("db", "10.1.0.10", "via 10.2.0.254", "silent", "10.2.0.254, either as a wrong gateway"),
+        ("db", "fd00:1::10", "via fd00:2::fe", "silent", "fd00:2::fe, either as a wrong gateway"),
         ("db", "10.1.0.10", "dev eth0", "wrong-mask", "instead of its gateway 10.2.0.1"),
         ("db", "fd00:1::10", "dev eth0", "wrong-mask", "instead of its gateway"),
         ("db", "10.1.0.10", "via 10.2.0.40", "misrouted", "wrong gateway"),
         ("db", "10.1.0.10", "dev lo", "silent", "this way back"),
-        ("web", "10.2.0.20", "via 10.1.0.254", "wrong-gateway", "10.1.0.254"),
-        ("web", "fd00:2::20", "via fd00:1::fe", "wrong-gateway", "fd00:1::fe"),
+        ("web", "10.2.0.20", "via 10.1.0.254", "unknown", "10.1.0.254, either as a wrong gateway"),
+        ("web", "fd00:2::20", "via fd00:1::fe", "unknown", "fd00:1::fe, either as a wrong gateway"),
         ("web", "10.2.0.20", "dev eth0", "wrong-mask", "instead of its gateway 10.1.0.1"),
         ("web", "10.2.0.20", "via 10.1.0.40", "misrouted", "wrong gateway"),
     ],
@@ -112,9 +117,23 @@ def test_a_guest_that_asks_for_an_absent_neighbour_is_not_blamed_only_for_its_ga
         assert_verdict(probed(site, "web", "db", 80), "silent", "db:eth0", "drops port 80", "10.2.0.99")
 
 
+def test_other_traffic_does_not_prove_a_wrong_gateway(site):
+    with firewall("db", "meta l4proto { tcp, icmp } drop"), ThreadPoolExecutor() as threads:
+        threads.submit(inside, "ping", f"-w{scaled(4):.0f}", "10.2.0.98", namespace="db", check=False)
+        result = probed(site, "web", "db", 80)
+        assert_verdict(result, "silent", "db:eth0", "its firewall drops it", "or for other traffic")
+
+
+def test_silence_allows_policy_routing_and_a_slow_guest(site):
+    rule = "ipproto tcp sport 80 blackhole"
+    with changed("db", f"ip rule add {rule}", f"ip rule delete {rule}"):
+        result = probed(site, "web", "db", 80)
+        assert_verdict(result, "silent", "db:eth0", "policy routing", "more slowly than", "ip rule")
+
+
 def test_a_source_with_a_firewall_leaves_no_half_open_connection(site):
     with firewall("web", "tcp sport 80 drop"):
-        assert_verdict(probed(site, "web", "db", 80), "answered", "web:eth0", "did not react")
+        assert_verdict(probed(site, "web", "db", 80), "answered", "web:eth0", "did not react", "nft list")
 
 
 def test_nat_and_the_outside(site):
@@ -186,6 +205,7 @@ def test_a_probe_leads_to_no_suggested_rule(site):
     ("arguments", "words"),
     [
         ("web db --udp 80", "can only be a TCP SYN"),
+        ("web db --tcp 0", "to a port above 0"),
         ("web db --any", "can only be a TCP SYN"),
         ("web db --tcp 80 --source-port 40000", "new connection"),
         ("web db --tcp 80 --established", "new connection"),

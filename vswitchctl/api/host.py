@@ -37,7 +37,6 @@ from vswitchctl.diagnostics.telemetry.sums import Sums
 from vswitchctl.diagnostics.tracing.dns_names import look_up_here
 from vswitchctl.diagnostics.tracing.guarded_switch import GuardedSwitch
 from vswitchctl.diagnostics.tracing.live_drops import LiveService
-from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.diagnostics.traffic.views import TrafficService
 from vswitchctl.diagnostics.verification.ping_service import PingService
@@ -173,8 +172,8 @@ class Host:
         self.look_up = partial(look_up_here, loop)
         self.live_drops = LiveService(self.flows, loop, appctl)
         self.captures = CaptureService(loop, store, local_store, peers)
-        trace = partial(trace_any_source, trace=self.traces.trace, read=store.read, host=loop.host)
-        self.probes = ProbeService(trace, LocalProbes(loop, self.flows.names), local_store, peers)
+        local_probes = LocalProbes(loop, self.flows.names)
+        self.probes = ProbeService(self.traces, self.health, local_probes, local_store, peers)
         self.pings = PingService(store, local_store, peers, self.mac_table, self.probes.ping)
         # `outgoing` sends the connections of migrating VMs to their new hosts.
         self.outgoing = ConnectionSender(local_store.read, loop, appctl)

@@ -55,17 +55,17 @@ def add_vm_probes(
     with ThreadPoolExecutor(8) as threads:
         for (source, to, cell, index), result in zip(chosen, threads.map(send, chosen), strict=True):
             assert result is not None  # noqa: S101 - This route always sets the field.
+            kind = view.traffic[index]
             if result.outcome in ("answered", "refused", "rejected"):
                 answered += 1
-            elif result.outcome == "not-sent":
-                notes.append(f"From {source} to {to}, {result.sentence}.")
+            elif result.outcome in ("not-sent", "unknown"):
+                notes.append(f"From {source} to {to} over IPv{kind.version}, {result.sentence}.")
             else:
-                traffic = f"{view.traffic[index].name} (IPv{view.traffic[index].version})"
+                traffic = f"{kind.name} (IPv{kind.version})"
                 expected = {"expected": True, "reason": cell.reasons[index], "line": cell.sources[index]}
                 found = {"source": source, "to": to, "traffic": traffic, "found": result.sentence}
-                differences.append(
-                    DifferenceView.model_validate({**expected, **found, "shown_by": "packets"})
-                )
+                fields = {**expected, **found, "shown_by": "packets"}
+                differences.append(DifferenceView.model_validate(fields))
     counts = {"asked": done.asked + answered + len(differences), "answered": done.answered + answered}
     probe = done.model_copy(update={**counts, "unasked": (*done.unasked, *dict.fromkeys(notes))})
     return view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})

@@ -174,7 +174,7 @@ def judge_lease(address: str, senders: Collection[str]) -> NicVerdict:
         return WORKING
     return NicVerdict(
         Health.DOWN,
-        f"$vm does not reply at its last address {address}: the VM is still booting, or has lost its lease",
+        f"$vm does not reply at its last address {address}: it is still booting, has no lease, or drops ARP",
         "Wait until the VM has finished booting. Then check its DHCP client, and the network's DHCP server.",
         condition="silent",
         lacks_address=True,
@@ -221,22 +221,18 @@ def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> NicVerdict
         Health.DOWN,
         f"$vm uses the MAC address {used_mac} instead of {expected.mac}, so port security drops its frames",
         f"Set the MAC address in the VM to {expected.mac}, or add the MAC address {used_mac} to 'allowed'.",
+        condition="wrong-mac",
     )
 
 
 def _no_reply_verdict(
     expected: ExpectedInterface, address: str, health: Health, lost_version: int
 ) -> NicVerdict:
-    if expected.has_dhcp:
-        problem = (
-            f"$vm does not reply at its address {address}: the VM is still booting, has not obtained "
-            "its DHCP lease, or uses another address"
-        )
-    else:
-        problem = (
-            f"$vm does not reply at its address {address}: the VM is still booting, has not "
-            "configured that address, or uses another address"
-        )
+    step = "obtained its DHCP lease" if expected.has_dhcp else "configured that address"
+    problem = (
+        f"$vm does not reply at its address {address}: the VM is still booting, has not {step}, "
+        f"uses another address, or has a firewall that drops {'ICMPv6' if ':' in address else 'ARP'}"
+    )
     return NicVerdict(
         health,
         problem,

@@ -10,6 +10,7 @@ from typing import Final
 
 from vswitchctl.diagnostics.capture.target import find_target
 from vswitchctl.diagnostics.flows.names import HostNames
+from vswitchctl.diagnostics.health.vm_history import is_running
 from vswitchctl.diagnostics.probing.watch import Watch
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.packet import RST, SYN
@@ -42,7 +43,6 @@ class LocalProbes:
         self._loop = loop
         self._read_names = read_names
         self._turn = threading.Lock()
-        self._last_start = 0.0
         self._watches: dict[int, tuple[Watch, threading.Timer]] = {}
 
     def run(self, step: ProbeStep) -> PortReport:
@@ -69,8 +69,7 @@ class LocalProbes:
     def _send(self, plan: ProbePlan, token: int) -> PortReport:
         """Send a probe through the whole pipeline, and report what its source gets and does."""
         with self._turn:
-            time.sleep(max(self._last_start + 1 / MAX_RATE - time.monotonic(), 0))
-            self._last_start = time.monotonic()
+            time.sleep(1 / MAX_RATE)
         entry = find_sender(self._read_names(), f"{plan.topology}/{plan.entry}")
         openflow = self._loop.at(entry.bridge).openflow
         if not openflow.connected(entry.bridge):  # A packet-out would be lost without an error.
@@ -84,6 +83,11 @@ class LocalProbes:
 
     def _watch(self, topology: str, side: ProbeSide, token: int) -> Watch:
         names = self._read_names()
+        node = names.topology(topology).topology.nodes.get(side.end.partition(":")[0])
+        if node is not None and node.kind == "vm" and self._loop.domains is not None:
+            for vm in self._loop.domains.read().domains:
+                if node.domain in (vm.name, vm.uuid) and vm.runs and not is_running(vm):
+                    raise UserError(f"VM {vm.name} is {vm.state}", "resume it")
         end = carrier_of(side.end) if side.end in names.vlans else side.end
         for (bridge, port), peer in names.port_peers.items():
             if peer == end and names.port_owners[bridge, port].topology == topology:

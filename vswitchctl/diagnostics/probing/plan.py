@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
 from itertools import chain
 from typing import Final
 
+from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.packet_fields import parse_headers
+from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.first_hop import UNDECLARED_HOST_MAC
 from vswitchctl.diagnostics.tracing.legs import Leg, Transcript
 from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.trace import Traced
 from vswitchctl.errors import UserError
+from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.probe import ProbePlan, ProbeSide
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import AUDIT_KEY
@@ -25,11 +31,37 @@ PATIENCE: Final = scaled(1.1)
 MAX_SIZE: Final = 65000  # A probe must fit into one OpenFlow message.
 IS_LOST: Final = "the trace already shows a loss"
 _ADDRESS_FIELDS: Final = {"nw_src", "nw_dst", "ipv6_src", "ipv6_dst", "ip", "ipv6"}
+_INSIDE_GUEST: Final = ("silent", "wrong-address", "wrong-mac", "guest-mtu")
+
+
+class ProbeFaults(SiteFaults):
+    """The faults that stop a probe. One inside a guest does not, because it may be past or only inferred."""
+
+    def __init__(self, monitor: HealthMonitor, peers: Peers) -> None:
+        super().__init__(peers.host, monitor.views, peers)
+        self._all = SiteFaults(peers.host, partial(monitor.views, recent=True), peers)
+        self._monitor = monitor
+
+    def describe(self, topology: str, side: ProbeSide, *, recent: bool) -> str:
+        """Return a clause with what the health check holds against an end of a probe, or ''."""
+        versions = (0, 6 if ":" in side.address else 4)
+        is_here = side.host in ("", self._host)
+        for fault in self._monitor.views(recent=recent) if is_here else self._all.of(side.host).all:
+            is_lost = any(block.ip_version in versions and not block.larger_than for block in fault.blocks)
+            if is_lost and (fault.kind, fault.topology, fault.name) == ("vm-interface", topology, side.end):
+                return f"; the last health check found that {fault.reason}"
+        return ""
+
+    def _read(self, host: str) -> Sequence[HealthView]:
+        faults: Sequence[HealthView] = self._all.of(host).all
+        if any(fault.blocks and fault.condition not in _INSIDE_GUEST for fault in faults):
+            faults = super()._read(host)  # Only a current fault may stop a probe.
+        return [fault for fault in faults if fault.condition not in _INSIDE_GUEST]
 
 
 def check_request(request: TraceRequest) -> None:
-    if request.protocol not in ("tcp", "icmp") or request.size > MAX_SIZE:
-        message = f"a probe can only be a TCP SYN, or an echo request of at most {MAX_SIZE} bytes"
+    if request.protocol not in ("tcp", "icmp") or request.port == 0 or request.size > MAX_SIZE:
+        message = f"a probe can only be a TCP SYN to a port above 0, or a ping of at most {MAX_SIZE} bytes"
         raise UserError(message, "use --tcp PORT or --icmp, or leave out --send")
     has_state = request.established or request.ct_state or request.connection
     has_port = request.source_port != TraceRequest.model_fields["source_port"].default

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from pydantic import ValidationError
 
 from vswitchctl.cluster.daemons.peers import Peers
+from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.probing.local_host import LocalProbes, limit_duration
-from vswitchctl.diagnostics.probing.plan import IS_LOST, check_request, find_obstacle, make_plan
+from vswitchctl.diagnostics.probing.plan import IS_LOST, ProbeFaults, check_request, find_obstacle, make_plan
 from vswitchctl.diagnostics.probing.verdict import Attempt, describe_attempt, judge, judge_size
-from vswitchctl.diagnostics.tracing.trace import Traced
+from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
+from vswitchctl.diagnostics.tracing.trace import Traced, TraceService
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair
 from vswitchctl.errors import Forbidden, NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.intent.full_replica import Database
@@ -32,39 +34,47 @@ _PATH: Final = "/api/v1/probes:step"
 
 class ProbeService:
     def __init__(
-        self, trace: Callable[[TraceRequest], Traced], local: LocalProbes, store: Database, peers: Peers
+        self, traces: TraceService, health: HealthMonitor, local: LocalProbes, store: Database, peers: Peers
     ) -> None:
         self.local = local
-        self._trace = trace
+        self._traces = traces
+        self._health = health
         self._store = store
         self._peers = peers
 
     def probe(self, request: TraceRequest) -> tuple[TraceView, ProbeResult]:
         """Trace a packet, and send it unless the trace shows that it is lost or would do harm."""
         check_request(request)
-        attempts: list[Attempt] = []
+        faults = ProbeFaults(self._health, self._peers)
+        traced = self._trace(request, faults)
+        if obstacle := find_obstacle(traced.transcript):
+            sentence = f"the packet was not sent, because {obstacle}"
+            return traced.view, ProbeResult(outcome="not-sent", sentence=sentence)
+        attempts = [self._attempt(make_plan(traced))]
         # A router may lose the first packet while it resolves a hop, or its port may belong to a connection.
-        while len(attempts) < 2 and not any(attempt.near.answer for attempt in attempts):
-            if request.protocol == "tcp":  # The trace needs the port, which selects the target of a forward.
-                request = request.model_copy(update={"source_port": secrets.choice(_SOURCE_PORTS)})
-            traced = self._trace(request)
-            if obstacle := find_obstacle(traced.transcript):
-                sentence = f"the packet was not sent, because {obstacle}"
-                result = ProbeResult(outcome="not-sent", sentence=sentence)
-                break
+        again = None if attempts[0].near.answer else self._trace(request, faults)
+        if again and not find_obstacle(again.transcript):
+            traced = again
             attempts.append(self._attempt(make_plan(traced)))
-        else:
-            result = self._conclude(request, attempts)
+        last = attempts[-1]
+        result = _add_health(self._conclude(request, attempts, faults), last, faults)
         return traced.view, result.model_copy(update={"observations": tuple(map(describe_attempt, attempts))})
 
-    def _conclude(self, request: TraceRequest, attempts: list[Attempt]) -> ProbeResult:
+    def _trace(self, request: TraceRequest, faults: ProbeFaults) -> Traced:
+        if request.protocol == "tcp":  # The trace needs the port, which selects the target of a forward.
+            request = request.model_copy(update={"source_port": secrets.choice(_SOURCE_PORTS)})
+        trace = partial(self._traces.trace, faults=faults)
+        return trace_any_source(request, trace, self._traces.read_all_topologies, self._peers.host)
+
+    def _conclude(self, request: TraceRequest, attempts: list[Attempt], faults: ProbeFaults) -> ProbeResult:
         """Judge the last attempt, and append the echo requests that narrow its result down."""
         last = attempts[-1]
         result = judge(last)
         needs_size = request.size and result.outcome in ("answered", "refused")
         is_silent = last.far.first("probe") and not last.near.answer
         echo = last if request.protocol == "icmp" else None
-        if echo is None and (needs_size or is_silent) and (plan := self._plan_echo(request, last.plan)):
+        needs_echo = echo is None and (needs_size or is_silent)
+        if needs_echo and (plan := self._plan_echo(request, last.plan, faults)):
             echo = self._attempt(plan.model_copy(update={"seconds": plan.seconds / 2}) if is_silent else plan)
             attempts.append(echo)
             result = judge(last, echo)
@@ -79,11 +89,11 @@ class ProbeService:
             attempts.append(self._attempt(large))
         return judge_size(result, attempts[-1])
 
-    def _plan_echo(self, request: TraceRequest, syn: ProbePlan) -> ProbePlan | None:
+    def _plan_echo(self, request: TraceRequest, syn: ProbePlan, faults: ProbeFaults) -> ProbePlan | None:
         """Plan an echo request, unless it must not be sent or would not reach the same port as the SYN."""
         addressing = request.model_dump(include={"source", "to", "version", "packet"})
         try:
-            traced = self._trace(TraceRequest(**addressing))
+            traced = self._trace(TraceRequest(**addressing), faults)
         except UserError:  # The result of the SYN stands without the echo request.
             return None
         plan = None if find_obstacle(traced.transcript) else make_plan(traced)
@@ -91,7 +101,8 @@ class ProbeService:
 
     def ping(self, topology: str, pair: ChosenPair, count: int, timeout: float) -> PingResult:
         """Ping from the port of an endpoint on this host, until the first reply and then `count` times."""
-        traced = self._trace(TraceRequest(source=f"{topology}/{pair.source}", to=pair.address))
+        faults = ProbeFaults(self._health, self._peers)
+        traced = self._trace(TraceRequest(source=f"{topology}/{pair.source}", to=pair.address), faults)
         obstacle = find_obstacle(traced.transcript)
         if obstacle == IS_LOST:
             return pair.unreachable(f"not sent: {traced.view.sentence}")
@@ -106,14 +117,14 @@ class ProbeService:
         deadline = time.monotonic() + timeout
         while (first := send_one()) is None:
             if time.monotonic() >= deadline:
-                return pair.unreachable(f"no reply within {timeout:.3g} s")
+                finding = faults.describe(topology, plan.far, recent=True) if plan.far else ""
+                return pair.unreachable(f"no reply within {timeout:.3g} s{finding}")
             time.sleep(INTERVAL)
+        if finding := faults.describe(topology, plan.near, recent=False):
+            return pair.unknown(f"a reply reaches the port of {pair.source}{finding}")
         times = tuple(send_one() for _ in range(count))
-        update = {
-            "status": "loss" if None in times else "ok",
-            "first_reply_ms": first,
-            "round_trips_ms": times,
-        }
+        status = "loss" if None in times else "ok"
+        update = {"status": status, "first_reply_ms": first, "round_trips_ms": times}
         return pair.unknown("").model_copy(update=update)
 
     def _attempt(self, plan: ProbePlan) -> Attempt:
@@ -150,3 +161,15 @@ class ProbeService:
         except (NotFound, ValidationError) as error:
             message = f"host '{host}' did not understand its part of the probe"
             raise Unreachable(message, "check that it runs this release") from error
+
+
+def _add_health(result: ProbeResult, attempt: Attempt, faults: ProbeFaults) -> ProbeResult:
+    """Add what the health check says of an end that has not shown that it works."""
+    plan, near, _ = attempt
+    side = plan.near if near.answer else plan.far
+    if side is None or near.first("reset", "refusal", "error"):
+        return result
+    # Silence outlasts the check that the first trace has started or joined, so `recent` gives its result.
+    finding = faults.describe(plan.topology, side, recent=not near.answer)
+    outcome = "unknown" if finding and result.outcome == "answered" else result.outcome
+    return result.model_copy(update={"outcome": outcome, "sentence": result.sentence + finding})

@@ -54,7 +54,7 @@ def judge(attempt: Attempt, echo: Attempt | None = None) -> ProbeResult:
     if plan.far is None and not (near.gap or plan.doubt):
         return _diverged("lets the switch itself reply", "nothing came back")
     if near.gap or far.gap or plan.far is None:
-        return _result("unknown", f"the cause of the silence is unknown: {near.gap or plan.doubt or far.gap}")
+        return _result("unknown", f"the silence proves nothing, because {near.gap or far.gap or plan.doubt}")
     reply = far.first(*_ANSWERS)
     return _judge_lost_reply(plan, plan.far, reply) if reply else _judge_silence(attempt, plan.far, echo)
 
@@ -76,18 +76,19 @@ def _judge_refusal(attempt: Attempt, answer: Sighting, guest: ProbeSide | None) 
 def _judge_success(attempt: Attempt, answer: Sighting, guest: ProbeSide | None) -> ProbeResult:
     plan, near, far = attempt
     source = plan.near
+    name = guest.end if guest else answer.source
     limit = f"the probe began at the port of {source.end}, and so cannot see the source's own firewall"
+    limit += f", or its own choice of address and route, which '{_route_of(source)}' shows there"
     if plan.ports is None:
-        name = guest.end if guest else answer.source
-        return _result("answered", f"{name} answers the echo request; {limit} or routes")
-    place = f"{plan.far_port} of {guest.end}" if guest else f"{plan.ports[1]} of {answer.source}"
-    told = f"a service listens on port {place}"
+        return _result("answered", f"{name} answers the echo request; {limit}")
+    told = f"a service listens on port {plan.far_port if guest else plan.ports[1]} of {name}"
     reset = near.first("reset")
     if reset is None:
         fault = _judge_questions(source, near, f"{told}, but {source.end}")
         causes = "it is slow, its firewall drops that, or its address, its route or the checksum is wrong"
-        remark = f"the source did not react to the SYN-ACK, so {causes}"
-        return fault or _result("answered", f"{told}; {limit}; {remark}", source, _route_of(source))
+        remark = f"the source did not react to the SYN-ACK, so {causes}{_suspect_gateway(source, near)}"
+        outcome: Outcome = "unknown" if near.open_questions else "answered"
+        return fault or _result(outcome, f"{told}; {limit}; {remark}", source, _RULES)
     if source.next_mac not in ("", reset.destination_mac) and not far.first("reset"):
         return _misrouted(source, reset, f"{told}, but {source.end} sends its own packets")
     return _result("answered", f"{told}; {limit}")
@@ -107,6 +108,7 @@ def _judge_lost_reply(plan: ProbePlan, far: ProbeSide, reply: Sighting) -> Probe
 
 def _judge_silence(attempt: Attempt, far: ProbeSide, echo: Attempt | None) -> ProbeResult:
     plan = attempt.plan
+    slow = f"or it answers more slowly than {plan.seconds:.2g} s"
     has_way_back = echo is not None and echo.near.first("echo-reply")
     if not attempt.far.first("probe"):
         return _result("unanswered", f"the packet was not seen at {far.end}, and got no answer: {plan.doubt}")
@@ -115,37 +117,41 @@ def _judge_silence(attempt: Attempt, far: ProbeSide, echo: Attempt | None) -> Pr
         if has_way_back:
             causes = "it answers an echo request, so its firewall or one on the way drops this port"
         told = f"the packet left through {far.end}, and nothing came back from {plan.near.peer}"
-        return _result("unanswered", f"{told}: {causes}")
+        return _result("unanswered", f"{told}: {causes}, {slow}")
     told = f"{far.end} receives the packet, and stays silent"
     if has_way_back:
-        causes = f"its firewall drops port {plan.far_port}, or the service has a full backlog"
-        if asked := attempt.far.open_questions:  # Linux tries another IPv6 route if a gateway is silent.
-            causes += f", or it first tries the wrong gateway {asked[0]}, for which it asks in vain"
+        causes = f"its firewall or policy routing drops port {plan.far_port}, or the backlog is full, {slow}"
+        causes += _suspect_gateway(far, attempt.far)  # Linux tries another IPv6 route if a gateway is silent.
         told += "; it answers an echo request"
-        return _result("silent", f"{told}, so {causes}", far, f"{_RULES}; ss -ltn")
+        return _result("silent", f"{told}, so {causes}", far, f"{_RULES}; ip rule; ss -ltn")
     told += ", also to an echo request" if echo else ""
-    causes = f"its firewall drops it, or it hangs, or it lacks the address {far.address} or this way back"
+    causes = f"its firewall drops it, or it lacks the address {far.address} or this way back, or it hangs"
     # Linux asks three times, and then only for a new packet. Earlier requests may predate a repair.
     report = echo.far if echo and not attempt.far.open_questions else attempt.far
     fault = _judge_questions(far, report, f"{far.end} receives the packet, but")
+    causes += f", or its link is down, {slow}{_suspect_gateway(far, report)}"
     return fault or _result("silent", f"{told}: {causes}", far, f"{_RULES}; ip address; {_route_of(far)}")
 
 
 def _judge_questions(side: ProbeSide, report: PortReport, subject: str) -> ProbeResult | None:
     """Judge the ARP or neighbour discovery of a guest that has not replied. Healthy guests ask too."""
-    asked = report.open_questions
-    if not asked or report.gap:
-        return None
+    asked = [] if report.gap else report.open_questions
     if side.next_hop in asked:
-        return _diverged(f"lets {side.end} resolve {side.next_hop}", "its requests get no answer")
-    command = _route_of(side)
-    if side.peer in asked:
-        told = f"{subject} asks for the MAC address of {side.peer} instead of its gateway {side.next_hop}"
-        return _result("wrong-mask", f"{told}: its mask is too wide, or its route lacks that", side, command)
-    told = f"{subject} asks in vain for the MAC address of {', '.join(asked[:3])}"
-    causes = f"it uses a wrong gateway instead of sending to {side.next_hop}"
-    other = "unless it asks for other traffic while its firewall drops this"
-    return _result("wrong-gateway", f"{told}: {causes}, {other}", side, command)
+        told = f"{subject} asks in vain for the MAC address of {side.next_hop}"
+        return _result("unanswered", f"{told}: its owner does not reply, or the network loses the request")
+    if side.peer not in asked:
+        return None
+    told = f"{subject} asks for the MAC address of {side.peer} instead of its gateway {side.next_hop}"
+    causes = "its mask is too wide, or its route lacks that"
+    return _result("wrong-mask", f"{told}: {causes}", side, _route_of(side))
+
+
+def _suspect_gateway(side: ProbeSide, report: PortReport) -> str:
+    """Return a clause on unanswered ARP, which does not show whether the probe has caused it."""
+    if not report.open_questions:
+        return ""
+    told = f"; it also asks in vain for the MAC address of {', '.join(report.open_questions[:3])}"
+    return f"{told}, either as a wrong gateway instead of {side.next_hop}, or for other traffic"
 
 
 def judge_size(small: ProbeResult, large: Attempt) -> ProbeResult:

@@ -31,7 +31,6 @@ class Watch(ExitStack):
         self._frames = 0
         self._gap = ""
         self._selector = selectors.PollSelector()
-        self._sockets: list[socket.socket] = []
         try:
             for device in devices:
                 # Without a protocol, the socket receives nothing until it has its filter and its device.
@@ -40,7 +39,6 @@ class Watch(ExitStack):
                 set_buffer(sock, socket.SO_RCVBUF, 1 << 20)
                 sock.bind((device, ETH_P_ALL))
                 self._selector.register(sock, selectors.EVENT_READ, sock)
-                self._sockets.append(sock)
         except OSError as error:
             self.close()
             raise UserError(f"cannot watch device {device}: {error.strerror}") from error
@@ -54,7 +52,7 @@ class Watch(ExitStack):
 
     def report(self) -> PortReport:
         self.wait(0, lambda _: False)
-        if self._is_full() or any(map(has_lost_frames, self._sockets)):
+        if self._is_full() or any(has_lost_frames(key.data) for key in self._selector.get_map().values()):
             self._gap = "a watched port carries too much ARP or ICMP"
         return PortReport(sightings=tuple(self._sightings[:MAX_SIGHTINGS]), gap=self._gap)
 

@@ -11,8 +11,8 @@ from vswitchctl.model.views.common import RequestBody, View
 MAX_SIGHTINGS: Final = 64
 
 Outcome = Literal[
-    "answered", "refused", "rejected", "silent", "wrong-gateway", "wrong-mask", "misrouted", "unanswered",
-    "too-large", "diverged", "unknown", "not-sent",
+    "answered", "refused", "rejected", "silent", "wrong-mask", "misrouted", "unanswered", "too-large",
+    "diverged", "unknown", "not-sent",
 ]  # fmt: skip
 
 
