@@ -20,6 +20,7 @@ from tests.support.commands import inside
 from tests.support.daemon.stack import Stack, destroy_all
 from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
+from tests.support.differential.controller import wait_for_controller
 from tests.support.differential.draft import Document
 from tests.support.differential.generator import Generator
 from tests.support.differential.layout import list_places
@@ -54,6 +55,7 @@ def test_probes_agree_with_real_connections(surrounded, tmp_path, request):
         tally.step = f"seed {seed}\n{json.dumps(generator.document)}"
         (tmp_path / "random.json").write_text(json.dumps(generator.document))
         surrounded.apply(tmp_path / "random.json")
+        wait_for_controller(surrounded, generator.document)
         try_topology(surrounded, generator.document, generator.protocol, Random(seed), tally)
         destroy_all(surrounded)
         print(f"after seed {seed}: {dict(tally.counts)}, {len(tally.wrong)} seeds wrong", flush=True)

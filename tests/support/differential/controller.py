@@ -13,6 +13,10 @@ from os_ken.ofproto import ofproto_v1_3 as ofp
 from os_ken.ofproto import ofproto_v1_3_parser as parser
 from os_ken.ofproto.ofproto_protocol import ProtocolDesc
 
+from tests.support.daemon.stack import Stack
+from tests.support.differential.draft import Document
+from tests.support.waiting import until
+
 
 def _build_greeting() -> bytes:
     bridge = ProtocolDesc(ofp.OFP_VERSION)
@@ -45,3 +49,9 @@ def learning_controller(path: str) -> Iterator[None]:
         finally:
             server.shutdown()
             Path(path).unlink()
+
+
+def wait_for_controller(stack: Stack, document: Document) -> None:
+    """Wait until the controller's bridges forward, because `apply` does not wait for a user's controller."""
+    bridges = [name for name, node in document["nodes"].items() if "controller" in node]
+    until(lambda: all("NORMAL" in stack.ofctl("dump-flows", name) for name in bridges), "they forward")

@@ -13,6 +13,7 @@ from tests.support.differential import disturbances, forwarding
 from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
 from tests.support.differential.changes import Version, list_changes
+from tests.support.differential.controller import wait_for_controller
 from tests.support.differential.draft import Document
 from tests.support.differential.edits.policy import add_rule
 from tests.support.differential.generator import Generator
@@ -195,6 +196,7 @@ class Trial:
 
     def _apply(self, list_waiting: Callable[[Fates], set[Place]] = lambda _: set()) -> None:
         self._stack.apply(self._file)
+        wait_for_controller(self._stack, self._document)
         forget_neighbours({place.namespace for place in list_places(self._document) if place.is_outside})
         self._answers = AssertionAnswers(self._document, self._protocol)
         self._probed = probe(
