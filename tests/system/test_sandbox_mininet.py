@@ -124,6 +124,16 @@ def test_an_app_serves_both_ports_and_its_routes_as_under_ryu(user: User) -> Non
     assert "[1]" in printed
 
 
+@pytest.mark.parametrize("wait", ["true", "cat"], ids=["client closes", "server closes"])
+def test_iperf_gives_mininet_a_rate_for_its_empty_connection(user: User, wait: str) -> None:
+    printed = user.in_sandbox(f"""
+        iperf -p 5001 -s >server.txt 2>&1 &
+        until bash -c '{wait} </dev/tcp/127.0.0.1/5001' 2>/dev/null; do sleep 0.1; done
+        until grep 'read tcp' server.txt; do sleep 0.1; done
+    """)
+    assert "/sec" in printed
+
+
 def test_mininet_starts_ryu_with_its_default_app(user: User) -> None:
     user.save("post", "sh ovs-ofctl dump-flows s1\n")
     printed = user.in_sandbox("sudo mn --controller ryu --mac --test pingall --post post")
