@@ -102,7 +102,7 @@ class Judge(FlowOrigins):
             receiver = source.end if source.end in walk.reached else source.via
             step = walk.reached[receiver]
             # A route can lead back to the sender, whereas a reply has another destination than its request.
-            _, destination = Packet(walk.arrived[receiver]).addresses
+            _, destination = Packet(walk.arrived.get(receiver, {})).addresses
             is_routed_back = bool(destination) and destination == address_of(packet.addresses[1])
             if not goal.end and not is_routed_back:
                 return Decision("answered", f"the switch itself replies to {source.name}", step)
