@@ -104,6 +104,33 @@ def test_a_change_stops_real_packets_until_the_same_file_is_applied(
         assert lab.ask("trace h1 h2")["delivered"]
 
 
+def test_a_trace_names_a_lost_address_and_advises_no_ping_for_it(tmp_path: Path) -> None:
+    with open_lab(tmp_path, CONTROLLED) as lab:
+        lab.run("vswitchctl app run ryu.app.simple_switch_13 >app.log 2>&1 &")
+        lab.await_reply()
+        lab.change("vswitchctl exec h2 ifconfig h2-eth0 10.0.0.22/8", "10.0.0.2/24 is gone")
+        assert not lab.pings()
+        for ends in ("h1 h2", "h2 h1", "h1 10.0.0.2"):
+            sentence = lab.ask(f"trace {ends}")["sentence"]
+            assert "h2:h2-eth0 no longer has the file's address 10.0.0.2" in sentence
+            assert "if the manual changes" in sentence
+            assert "ping" not in sentence
+        lab.await_reply("10.0.0.22")
+        assert "no longer has" not in lab.ask("trace h1 10.0.0.22")["sentence"]
+
+
+@pytest.mark.parametrize("command", ["set-controller s1 tcp:127.0.0.1:6699", "del-controller s1"])
+def test_a_change_of_the_controller_is_no_change_of_the_ports(tmp_path: Path, command: str) -> None:
+    with open_lab(tmp_path, CONTROLLED) as lab:
+        lab.change("ovs-vsctl clear interface s1-eth1 ofport_request", "its number is no longer fixed")
+        lab.run(APPLY)
+        lab.change(f"ovs-vsctl {command}", "bridge s1: the controller is")
+        lab.run("ovs-ofctl add-flow s1 in_port=1,actions=2; ovs-ofctl add-flow s1 in_port=2,actions=1")
+        lab.await_reply()
+        assert "port" not in lab.manual_changes()
+        lab.change("ovs-vsctl set port s1-eth1 tag=5", "port s1-eth1: tag=5")
+
+
 def test_another_controller_stays_and_its_protocols_do_not_lock_the_daemon_out(
     tmp_path: Path,
 ) -> None:

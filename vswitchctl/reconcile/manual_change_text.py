@@ -2,12 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
 from vswitchctl.model.state.changes import Action, Change, Kind
 from vswitchctl.model.state.resources import NamespaceSpec, OvsBridgeSpec, OvsPortSpec, VethEnd, VethSpec
 from vswitchctl.reconcile.device_diff import difference
+
+
+def without_side_effects(changes: Sequence[Change]) -> Iterator[Change]:
+    """Leave out the ports that differ only because their numbers are read only beside our controller."""
+    bridges = {change.name for change in changes if _has_lost_controller(change)}
+    for change in changes:
+        is_unread = change.kind is Kind.PORT and change.key.bridge in bridges
+        desired: Any = change.desired
+        if not (is_unread and desired is not None and change.observed == replace(desired, number=0)):
+            yield change
+
+
+def _has_lost_controller(change: Change) -> bool:
+    return isinstance(change.observed, OvsBridgeSpec) and not change.observed.controller
 
 
 def describe_manual_change(change: Change) -> str:
@@ -43,11 +58,13 @@ def _compare(desired: Any, observed: Any) -> str:
         details += sorted(f"the route to {route.to} is gone" for route in desired.routes - observed.routes)
         observed = replace(observed, routes=observed.routes | desired.routes)
     if isinstance(observed, OvsBridgeSpec | OvsPortSpec):
-        details.append(observed.drift)
+        details += observed.drift.split(", ")
         observed = replace(observed, drift="")
     if isinstance(observed, OvsPortSpec) and not observed.number:  # It is read only beside our controller.
         observed = replace(observed, number=desired.number)
     if isinstance(observed, OvsBridgeSpec):
+        # Without a controller, the file's own datapath ID is observed as drift.
+        details = [text for text in details if text != f"other_config:datapath-id={desired.dpid:016x}"]
         target = observed.listens or observed.controller
         if target != desired.controller:
             details.append(f"the controller is {target or 'deleted'}")

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import threading
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import DesiredState, Owner
 from vswitchctl.reconcile.drift import declared_resources
-from vswitchctl.reconcile.manual_change_text import describe_manual_change
+from vswitchctl.reconcile.manual_change_text import describe_manual_change, without_side_effects
 from vswitchctl.runtime.differences import only_keys, without_keys
 from vswitchctl.runtime.plurals import counted
 
@@ -117,10 +117,10 @@ class ManualChanges:
             return None
         return without_keys(wanted, manual) | only_keys(observed, manual)
 
-    def describe(self, kept_devices: Iterable[Change]) -> dict[Owner, str]:
+    def describe(self, kept_devices: Sequence[Change]) -> dict[Owner, str]:
         """Say for each node or link what the running pass has left different from the file."""
         texts = defaultdict[Owner, list[str]](list)
-        for change in kept_devices:
+        for change in without_side_effects(kept_devices):
             texts[change.owner].append(describe_manual_change(change))
         for table, count in sorted(self._record.kept_counts.items(), key=lambda item: item[0].noun):
             if count:

@@ -28,9 +28,12 @@ def conclude(hosts: Hosts, transcript: Transcript, resolved: str = "") -> TraceV
     sentence = _describe_exchange(transcript, requests, replies) if requests else ""
     if obstacle is not None:
         sentence = _describe_obstacle(obstacle, [*requests, *replies], sentence)
-    if conditions and not is_unknown:
-        sentence = f"if {' and '.join(conditions)}: {sentence}"
-    advice = [transcript.advice] if loss is not None and reports[loss].way.unobserved else []
+    # An unknown result needs no condition, except for those that put the traced topology itself in doubt.
+    stated = hosts.names.caveats.get(transcript.source.topology.name, ()) if is_unknown else conditions
+    if stated:
+        sentence = f"if {' and '.join(stated)}: {sentence}"
+    is_unobserved = loss is not None and reports[loss].way.unobserved
+    advice = [transcript.advice] if is_unobserved and not transcript.doubts else []
     sentence = "; ".join([sentence, *advice, *transcript.remarks])
     if transcript.doubts:
         sentence = (
