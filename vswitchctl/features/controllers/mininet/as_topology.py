@@ -14,7 +14,6 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.netlink.parse import Link as Device
 from vswitchctl.drivers.netlink.whole_stack import Stack
 from vswitchctl.features.controllers.mininet.observe import Host, Switch
-from vswitchctl.model.document.hosts import Route
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.links import Link, link_id
 from vswitchctl.model.document.networks import Network
@@ -23,6 +22,7 @@ from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
+from vswitchctl.topology.queries.endpoint_routes import ObservedRoute
 
 NAME: Final = "mn"
 """The name of the topology, and of its only tenant and network."""
@@ -96,7 +96,11 @@ def _describe_host(host: Host, linked_ends: set[str]) -> Namespace:
         for name, device in stack.links.items()
         if f"{host.name}:{name}" in linked_ends
     }
-    routes = tuple(Route.model_construct(to=route.to, via=route.via) for route in stack.routes if route.via)
+    routes = tuple(
+        ObservedRoute.model_construct(to=route.to, via=route.via, interface=route.device)
+        for route in stack.routes
+        if route.device in interfaces
+    )
     return Namespace.model_construct(kind="namespace", tenant=NAME, interfaces=interfaces, routes=routes)
 
 
