@@ -106,6 +106,43 @@ compare("same name", "h1", "h3")
 results["full name"] = run("vswitchctl trace mn/h1 h3").stdout
 """
 
+ON_LINK = """
+net = Mininet(switch=OVSBridge, controller=None)
+s1 = net.addSwitch("s1")
+for number in (1, 2):
+    net.addLink(net.addHost(f"h{number}", ip=f"10.0.{number}.1/24", defaultRoute=f"h{number}-eth0"), s1)
+net.addLink(net.addHost("h3", ip="10.0.3.1/24"), s1)
+net.start()
+compare("default route", "h1", "h2")
+compare("no route back", "h1", "h3")
+net["h3"].cmd("ip route add 10.0.1.0/24 dev h3-eth0")
+compare("route back", "h1", "h3")
+net["h1"].cmd("ip route add blackhole 10.0.3.0/24")
+compare("blackhole", "h1", "h3")
+"""
+
+WORDS = """
+net = Mininet(switch=OVSBridge, controller=None)
+s1 = net.addSwitch("s1")
+for name in ("h1", "h2"):
+    net.addLink(net.addHost(name), s1)
+net.start()
+run("ovs-ofctl -F OpenFlow10 add-flow s1 priority=1,actions=set_queue:123,normal")
+compare("queue", "h1", "h2")
+results["trace"] = run("vswitchctl trace h1 h2").stdout
+results["flows"] = run("vswitchctl flows s1").stdout
+run("ovs-vsctl set bridge s1 stp_enable=true")
+compare("stp", "h1", "h2")
+run("ovs-vsctl set bridge s1 stp_enable=false rstp_enable=true "
+    "other_config:rstp-forward-delay=30 other_config:rstp-max-age=40 -- "
+    "set port s1-eth2 other_config:rstp-port-auto-edge=false -- "
+    "set port s1-eth1 other_config:rstp-enable=false")
+compare("rstp", "h2", "h1")
+compare("rstp in a flood", "h1", "h2")
+run("ovs-ofctl add-flow s1 priority=2,in_port=1,actions=output:2")
+compare("rstp at the exit", "h1", "h2")
+"""
+
 APPLIED = """
 name: own
 networks: {lan: {subnets: 10.0.0.0/24}}
@@ -155,3 +192,22 @@ def test_a_trace_follows_vlans_and_claims_nothing_that_it_cannot_see(tmp_path: P
     check(results["old protocol"], UNKNOWN, "neither OpenFlow 1.3 nor 1.4", arrives=True)
     check(results["same name"], UNKNOWN, "write mn/h1 or own/h1", arrives=True)
     assert "from h1:h1-eth0 to the port of h3:h3-eth0" in results["full name"]
+
+
+def test_a_trace_follows_routes_without_a_gateway(tmp_path: Path) -> None:
+    results = run_lab(tmp_path, ON_LINK)
+    check(results["default route"], DELIVERED, "h2:h2-eth0", arrives=True)
+    check(results["no route back"], DROPPED, "h3:h3-eth0 has no route to 10.0.1.1", arrives=False)
+    check(results["route back"], DELIVERED, "h3:h3-eth0", arrives=True)
+    check(results["blackhole"], UNKNOWN, "h1 has a route for 10.0.3.1", arrives=False)
+
+
+def test_spanning_tree_an_ignored_queue_and_an_empty_match_are_named_as_such(tmp_path: Path) -> None:
+    results = run_lab(tmp_path, WORDS)
+    assert "anything → use queue 123" in results["flows"]
+    check(results["queue"], DELIVERED, "h2:h2-eth0", arrives=True)
+    assert "the userspace datapath ignores the queue" in results["trace"]
+    check(results["stp"], DROPPED, "spanning tree blocks the input port", arrives=False)
+    check(results["rstp"], DROPPED, "spanning tree blocks the input port", arrives=False)
+    check(results["rstp in a flood"], DROPPED, "spanning tree blocks", arrives=False)
+    check(results["rstp at the exit"], DROPPED, "spanning tree blocks the output port", arrives=False)

@@ -22,11 +22,14 @@ _INVALID_TTL = "controller(reason=2,"
 _MAX_HASHES = 256
 """A select group tells at most this many hashes apart (ofproto/ofproto-dpif.c)."""
 
+BLOCKED_INPUT = "the controller has blocked the input port"
+
 _REASONS = {
     "Nonexistent output port": "the output port does not exist",
     "skipping output to input port": "the flow that matches sends the packet back out of its input port, "
     "which a switch refuses unless the action names IN_PORT. Check that flow's port and priority",
     "OFPPC_NO_FWD": "the controller has blocked the output port",
+    "STP not in forwarding state": "spanning tree blocks the output port",
     "no live bucket": "the group has no live bucket",
     "Translation failed": "the lookups in its tables do not end",
     "No match.": "no flow matches the packet",
@@ -68,7 +71,7 @@ def parse_handling(bridge: str, text: str, packet_out: TraceStep | None = None) 
     )
     first = handling.steps[0]
     if first.priority is not None and not first.actions:  # OFPPC_NO_RECV skips them without a remark.
-        handling.drop_reason = "the controller has blocked the input port"
+        handling.drop_reason = BLOCKED_INPUT
     flow = text_after("Flow: ", text) or ""
     actions = text_after("Datapath actions: ", text) or "?"
     _execute(handling, actions, headers(flow) | only_keys(parse_pairs(flow), TAG_FIELDS))

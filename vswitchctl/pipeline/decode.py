@@ -38,6 +38,9 @@ _FLAGS = slice(12, 14)
 _INSTRUCTIONS_START = 14
 
 # The header of a match field ends with a flag for the mask and a byte for the length.
+_ETHERNET = "packet_type", "(0,0x0)"
+"""Open vSwitch adds this field to an empty match of OpenFlow 1.0, and ovs-ofctl does not show it."""
+
 _OXM_HEADER_BYTES = 4
 _OXM_LENGTH = 0xFF
 
@@ -95,7 +98,8 @@ def _decode_match(data: bytes) -> Iterator[str]:
         except (KeyError, ValueError):
             yield f"oxm:0x{data[:end].hex()}"
         else:
-            yield f"{field.name}={value}"
+            if (field.name, value) != _ETHERNET:
+                yield f"{field.name}={value}"
         data = data[end:]
 
 

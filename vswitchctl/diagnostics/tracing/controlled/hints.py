@@ -45,6 +45,8 @@ def list_hints(hosts: Hosts, walk: Walk, shown: Sequence[int], *, arrives: bool)
     """Yield the hints for a path. If the packet arrives, they concern only what is certainly amiss."""
     numbers = [number for number in shown if number in walk.controlled]
     lookups = [number for number in numbers if walk.controlled[number].table != PACKET_OUT]
+    if any(_has_ignored_queue(hosts, walk.controlled[number]) for number in numbers):
+        yield "the userspace datapath ignores the queue"
     named = set[Lines]()
     for number in lookups:
         step = walk.controlled[number]
@@ -59,6 +61,11 @@ def list_hints(hosts: Hosts, walk: Walk, shown: Sequence[int], *, arrives: bool)
     if not arrives:
         for number in walk.controlled:
             yield from list_blocked_ports(hosts, walk, number)
+
+
+def _has_ignored_queue(hosts: Hosts, step: TraceStep) -> bool:
+    uses_queue = any(action.startswith(("set_queue:", "enqueue:")) for action in step.actions)
+    return uses_queue and hosts.names.bridge(step.bridge).datapath_type == "netdev"
 
 
 def _other_flows(hosts: Hosts, walk: Walk, number: int, *, arrives: bool, is_last: bool) -> Iterator[_Hint]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
@@ -25,7 +27,7 @@ from vswitchctl.diagnostics.tracing.path import PendingTrace, Walker
 from vswitchctl.diagnostics.tracing.translations import ADDRESS_FIELDS
 from vswitchctl.diagnostics.tracing.walk import Choice, Crossing, Egress, Ending, Stop, Walk
 from vswitchctl.errors import UserError
-from vswitchctl.pipeline.controller_trace import Handling, parse_handling
+from vswitchctl.pipeline.controller_trace import BLOCKED_INPUT, Handling, parse_handling
 from vswitchctl.pipeline.field_text import parse_pairs
 from vswitchctl.pipeline.trace_text import Output, TraceStep, flow_text
 from vswitchctl.runtime.app_record import Message
@@ -36,6 +38,10 @@ _HASHED = 1 << 16
 
 _LOCAL = 0xFFFE
 """A flood includes the bridge's own port (OFPP_LOCAL), which leads to no endpoint."""
+
+_BLOCKED_ROW = re.compile(r"(?im)^ +(\S+) +\w+ +(blocking|listening|learning|discarding) ")
+_STP_NAME_LENGTH = 10
+"""`stp/show` and `rstp/show` list a port with this much of its name, its role and its state."""
 
 
 class ControllerWalker(Walker):
@@ -81,7 +87,31 @@ class ControllerWalker(Walker):
         elif handling.to_controller:
             self._follow_packet_in(pending, last, in_port, handling.to_controller)
         elif not copies:
-            self._stop(Ending.DROPPED, last, handling.drop_reason)
+            self._stop(Ending.DROPPED, last, self._explain_drop(pending.bridge, in_port, handling))
+
+    def _explain_drop(self, bridge: str, in_port: str, handling: Handling) -> str:
+        """Open vSwitch drops without a remark if spanning tree blocks the input port (xlate_actions).
+
+        It skips the actions as it does for a controller's block, or runs them in vain if the port learns.
+        NORMAL leaves a blocked port out of a flood without a remark too.
+        """
+        reason = handling.drop_reason
+        blocked = self._read_blocked_states(bridge)
+        name = self._names.port_names.get((bridge, int(in_port)), "") if in_port.isdecimal() else ""
+        state = blocked.get(name[:_STP_NAME_LENGTH])
+        if state == "learning" or (state and reason == BLOCKED_INPUT):
+            return "spanning tree blocks the input port"
+        if blocked and "NORMAL" in handling.steps[-1].actions and "spanning tree" not in reason:
+            return f"{reason}, and spanning tree blocks a port of that bridge"
+        return reason
+
+    def _read_blocked_states(self, bridge: str) -> dict[str, str]:
+        """Return the state of each port that spanning tree blocks on a local bridge, by its cut name."""
+        for command in () if self._hosts.host_of(bridge) else ("stp/show", "rstp/show"):
+            with suppress(UserError):  # The bridge does not run this protocol.
+                rows = _BLOCKED_ROW.findall(self._hosts.appctl(bridge, command, bridge))
+                return {name: state.lower() for name, state in rows}
+        return {}
 
     def _follow_packet_in(
         self, pending: PendingTrace, step: int, in_port: str, fields: dict[str, str]
