@@ -247,6 +247,8 @@ class Site:
         return Output(size, resident_kb(os.getpid(), "VmHWM"))
 
     def measure(self, steps: Steps) -> dict[str, Cost]:
+        for name in ("bundle.tar.gz", "backup.db"):  # A repeated command would refuse to overwrite its file.
+            Path(name).unlink(missing_ok=True)
         if any(re.search(r"conn(s|ections)", name) for name in steps):
             self._open_connections()
         return {name: self._measure_step(step) for name, step in steps.items()}
