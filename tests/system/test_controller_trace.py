@@ -137,7 +137,7 @@ def test_a_flow_names_its_line(stack: Stack, tmp_path: Path, version: str, own: 
         arp = trace(stack, packet="arp")
         assert arp["delivered"]
         assert "arp_tpa=10.0.0.2" in arp["forth"]["packet"]
-        for port, reason in {3: "not exist", 4: "the input port", 5: "flow drops", 6: "ignores it"}.items():
+        for port, reason in {3: "not exist", 4: "its input port", 5: "flow drops", 6: "ignores it"}.items():
             sentence = trace(stack, protocol="udp", port=port)["sentence"]
             assert reason in sentence
             assert called(port) in sentence
