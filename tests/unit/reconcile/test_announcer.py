@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from vswitchctl.features.lan.gateway_announcements import DOUBT_DELAY, ActiveGateways
+from vswitchctl.features.lan.uplink_timers import PROBATION_TIME
 from vswitchctl.model.state.resources import AnsweredGateway, DesiredState, Owner
 from vswitchctl.reconcile.announcer import (
     MAX_COPIES,
@@ -80,6 +81,12 @@ def test_macs_that_never_send_are_refreshed_every_two_seconds_and_addresses_ever
     addresses = [*FIRST_SECOND, 3, 63, 123]
     macs = [*FIRST_SECOND, *range(3, 130, 2)]
     assert host.send_times == pytest.approx(sorted([*addresses, *macs]))
+
+
+def test_no_refresh_of_the_macs_falls_into_the_takeover_by_a_returning_host() -> None:
+    host = Host(ActiveGateways(), GATEWAY._replace(addresses=(), macs=(2,), expects_takeover=True))
+    host.run_until(PROBATION_TIME + 10)
+    assert host.send_times == pytest.approx([*FIRST_SECOND, 3, 5, 7, PROBATION_TIME + 7, PROBATION_TIME + 9])
 
 
 def test_a_host_without_heartbeats_announces_the_macs_of_nat_only_if_it_stays_active() -> None:

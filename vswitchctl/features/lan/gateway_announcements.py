@@ -16,6 +16,7 @@ from typing import Final
 from openflow_apps.icmp_arp_tcp_replies import address_announcement
 from openflow_apps.switching.l2 import send_to_ports
 from openflow_apps.switching.learning import rarp_announcement
+from vswitchctl.features.lan.uplink_timers import PROBATION_TIME
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import AnsweredGateway
 from vswitchctl.reconcile.announcer import (
@@ -48,6 +49,9 @@ MAC_REFRESH_INTERVAL: Final = 2.0
 A standby host that was active for a moment may have drawn these addresses to itself, and this host need not
 have noticed. The advertisements of a VRRP master repair the same damage (RFC 5798 section 2.4).
 """
+
+BEFORE_TAKEOVER_INTERVALS: Final = (*NAT_REPEAT_INTERVALS, *[MAC_REFRESH_INTERVAL] * 2, PROBATION_TIME)
+"""The refreshes pause around the end of an earlier host's probation, or one would draw its traffic back."""
 
 DOUBT_DELAY: Final = scaled(2.0)
 """A host that receives no heartbeats waits this many seconds before it announces the MAC addresses of NAT.
@@ -90,7 +94,8 @@ class ActiveGateways(AnnouncementSource[AnsweredGateway]):
             yield Announcement([addresses_only], NAT_REPEAT_INTERVALS, is_wanted, REFRESH_INTERVAL)
             macs_only = gateway._replace(addresses=())
             delay = DOUBT_DELAY if gateway.is_in_doubt else 0.0
-            yield Announcement([macs_only], NAT_REPEAT_INTERVALS, is_wanted, MAC_REFRESH_INTERVAL, delay)
+            intervals = BEFORE_TAKEOVER_INTERVALS if gateway.expects_takeover else NAT_REPEAT_INTERVALS
+            yield Announcement([macs_only], intervals, is_wanted, MAC_REFRESH_INTERVAL, delay)
 
     def frame_builder(self, last_pass: Pass) -> FrameBuilder[AnsweredGateway]:
         return _build_frames
