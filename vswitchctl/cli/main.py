@@ -140,15 +140,15 @@ def _prepare_for_single_user(command: str) -> None:
         )
 
 
-def main() -> None:
-    """Run the command in `sys.argv`, and exit with the command's exit code."""
+def main(arguments: list[str] | None = None) -> None:
+    """Run a command, by default the one in `sys.argv`, and exit with the command's exit code."""
     gc.set_threshold(GC_THRESHOLD)
     for stream in (sys.stdout, sys.stderr):
         # Skip stdout or stderr if it is None, which means that it was closed at startup.
         if isinstance(stream, TextIOWrapper):
             # Always write UTF-8, because an ASCII locale cannot encode all texts of a topology file.
             stream.reconfigure(encoding="utf-8", errors=stream.errors)
-    code = run(sys.argv[1:])
+    code = run(sys.argv[1:] if arguments is None else arguments)
     # Call gc.freeze() so that Python does not waste time on garbage collection at exit.
     gc.freeze()
     sys.exit(code)

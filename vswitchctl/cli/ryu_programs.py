@@ -20,8 +20,7 @@ def main(name: str, arguments: list[str]) -> None:
     from vswitchctl.cli import main as command_line
 
     command = ["app"] if name == "ryu" else ["app", "run"]
-    sys.argv[1:] = [*command, *arguments]
-    command_line.main()
+    command_line.main([*command, *arguments])
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ _UNUSED_ADDRESS = "198.18.0.1"
 
 
 def _verify(stack: Stack, source: str) -> Any:
-    """Trace the packets of one endpoint. The result has the expectations for all endpoints."""
+    """Trace the packets of one endpoint."""
     return stack.get(f"/topologies/random:verify?from={source}")
 
 
@@ -55,8 +55,12 @@ def judge_verify(
     tally.judge("verify", view["proof"]["traces"] > 0, "traces nothing")
     faults = [*view["blocked"], *view["other_faults"]]
     tally.judge("verify", not faults, f"finds faults: {faults[:1]}")
-    _judge_cells(view, document, protocol, probed.fates, tally)
-    _judge_ways_in(view, probed.fates, tally)
+    whole = stack.get("/topologies/random:verify?limit=1")  # This has the expectations for all endpoints.
+    _judge_cells(whole, document, protocol, probed.fates, tally)
+    _judge_ways_in(whole, probed.fates, tally)
+    all_cells = dict(_list_cells(whole))
+    for pair, cell in _list_cells(view):
+        tally.judge("verify", cell["why"] == all_cells[pair]["why"], f"answers differently for {pair} alone")
     pairs = {(stray.sender, stray.receiver) for stray in strays}
     for packet, fates in probed.arrivals.items():
         pairs.update((packet.source.namespace, fate.receiver.namespace) for fate in fates)
