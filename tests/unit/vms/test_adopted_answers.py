@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -13,19 +14,21 @@ from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.nat_paths import find_nat_paths
+from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.adoption.health import check_adopted
 from vswitchctl.features.dhcp.stale_settings import stale_settings
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.reachability.check import stored_assertion_views
 from vswitchctl.topology.joined_nics import with_joined_nics
+from vswitchctl.topology.queries.traffic_classes import Addressing, list_traffic_classes, with_other_ways
 
 PLAIN = adopt_network().text
 FORWARDING = PLAIN.replace("  edge:\n", "  edge:\n    forwards: {port: 8080, to: 'default/web:80'}\n")
 
 
-def with_web(text, forward="nat", ip="192.168.122.10/24"):
+def with_web(text, forward="nat", ip="192.168.122.10/24", network=DEFAULT):
     nic = JoinedNic("", "default", "default", "", "uuid", "web", "52:54:00:00:00:01", "", ip, 1, 1, 1)
-    return with_joined_nics(completed(text, replace(DEFAULT, forward=forward)), (nic,))
+    return with_joined_nics(completed(text, replace(network, forward=forward)), (nic,))
 
 
 @pytest.mark.parametrize("ip", ["192.168.122.10/24", ""])
@@ -80,3 +83,41 @@ def test_a_forward_to_a_vm_without_a_known_address_is_reported():
 def test_a_forward_changes_no_other_traffic(forward):
     plan = declared_plan(with_web(FORWARDING, forward), with_web(PLAIN, forward))
     assert [(change.gained, change.traffic) for change in plan.traffic] == [(False, "tcp 8080")]
+
+
+def test_a_stopped_network_causes_no_advice_about_its_vms():
+    stored = with_web(FORWARDING, ip="", network=replace(DEFAULT, active=False, bridge="", addresses=()))
+    assert not [
+        fault for fault in check_adopted(SimpleNamespace(topologies=[stored])) if "lease" in fault.reason
+    ]
+
+
+@pytest.mark.parametrize(("direction", "side", "pair"), [("in", "from", (1, 0)), ("out", "to", (0, 1))])
+def test_a_denial_covers_the_other_addresses_of_a_vm(direction, side, pair):
+    rule = f"- {{direction: {direction}, action: deny, protocol: tcp, {side}: {{interface: default/db}}}}\n"
+    text = re.sub(r"(?m)^( *)(?=- \{direction: in)", rf"\1{rule}\1", PLAIN, count=1)
+    nics = [
+        JoinedNic(
+            "",
+            "default",
+            "default",
+            "",
+            name,
+            name,
+            f"52:54:00:00:00:0{n}",
+            "",
+            f"192.168.122.1{n}/24",
+            n,
+            n,
+            n,
+        )
+        for n, name in enumerate(("web", "db"), 1)
+    ]
+    topology = with_joined_nics(completed(text), tuple(nics)).topology
+    (acl_set,) = AclSets()(topology, {("vms",): 1})
+    assert 0x525400000002 in {term.value for term in acl_set.rules[0].peers if term.family == 0}
+    expected = Expectations(topology, with_other_ways(list_traffic_classes(topology), topology))
+    ends = list(expected.endpoints)
+    verdicts = zip(expected.traffic, expected.verdicts(*(ends[index] for index in pair)), strict=True)
+    tcp = {kind.way: verdict.reaches for kind, verdict in verdicts if (kind.version, kind.protocol) == (4, 6)}
+    assert not tcp[Addressing.OTHER_ADDRESS] and not tcp[Addressing.DIRECT]

@@ -55,6 +55,7 @@ def adopted(forward):
 def test_only_a_routed_network_lets_the_outside_in(forward, reason):
     objection = adoption.HOOKS.admit(*send(adopted(forward), "virbr0", OUTSIDE, VM))
     assert reason in objection.sentence if reason else objection is None
+    assert not reason or objection.verdict == "unknown", "an earlier rule, such as Docker's, may accept it"
     assert adoption.HOOKS.admit(*send(adopted(forward), "virbr0", HOST, VM)) is None
 
 

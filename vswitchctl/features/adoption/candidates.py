@@ -60,7 +60,8 @@ def choose_candidate(
     name: str, networks: Sequence[LibvirtNetworkView], candidates: Sequence[Candidate]
 ) -> Candidate:
     """Return the candidate that a network's or a bridge's name means. Raises NotFound or UserError."""
-    named = [one for one in networks if one.name == name] or [one for one in networks if one.bridge == name]
+    named = [one for one in networks if one.name == name]
+    named = named or [one for one in networks if one.bridge and one.bridge == name]
     if not named:
         names = [candidate.name for candidate in candidates]
         remedy = f"choose one of these: {list_some(names)}" if names else "to make one, run: vswitchctl init"

@@ -90,7 +90,9 @@ def _list_targets_without_address(topology: Topology) -> Iterator[str]:
             continue
         for end in named_ends(topology, name)[:1]:
             nic = topology.interface(end)
-            if nic and topology.networks[nic.network].adopted and inner_address(topology, end) is None:
+            network = topology.networks[nic.network] if nic else None
+            # A libvirt network that is stopped has no subnets, and so no leases.
+            if network and network.adopted and network.subnets and inner_address(topology, end) is None:
                 yield name
 
 

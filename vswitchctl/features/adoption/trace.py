@@ -1,4 +1,4 @@
-"""Stop a trace or leave it open where the host and libvirt's rules decide what happens to its packet."""
+"""Leave a trace open where the host and libvirt's rules decide what happens to its packet."""
 
 from __future__ import annotations
 
@@ -32,6 +32,7 @@ def _check_libvirts_rules(hosts: Hosts, sent: Sending, frame: Packet) -> Objecti
     """Object to a packet that libvirt does not let the host forward from one device to another.
 
     See the forward modes in https://libvirt.org/firewall.html. IPv6 is routed in a NAT network by default.
+    The rules of Docker and of the host's owner often come before libvirt's, and are not evaluated.
     """
     sender, destination = map(ip_address, frame.addresses)
     if sender.is_unspecified or sender.is_link_local or frame.is_for_group:
@@ -50,7 +51,8 @@ def _check_libvirts_rules(hosts: Hosts, sent: Sending, frame: Packet) -> Objecti
             reason = f"libvirt lets no new connection into its NAT network '{facts.libvirt}'"
         else:
             continue
-        return Objection("dropped", f"the host rejects the packet, because {reason}")
+        exception = "unless an earlier rule of its firewall accepts it"
+        return Objection("unknown", f"{reason}, so the host rejects the packet {exception}")
     return None
 
 
