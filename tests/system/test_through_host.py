@@ -381,6 +381,28 @@ def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
 
 
 @pytest.mark.userspace_only
+@pytest.mark.parametrize(
+    ("rule", "is_refused"),
+    [
+        ("PREROUTING ! -i docker0 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", True),
+        (f"PREROUTING -d {HOST4} -p tcp --dport 8000:8100 -j REDIRECT", True),
+        ("PREROUTING -d 127.0.0.1 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", False),
+        ("PREROUTING -i wg0 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", False),
+        ("PREROUTING -p tcp --dport 7 -j DNAT --to 172.17.0.2:80", False),
+        ("OUTPUT -p tcp --dport 8080 -j REDIRECT", False),
+    ],
+)
+def test_a_port_that_the_firewall_forwards_is_refused(apply, rule, is_refused):
+    run("iptables", "-t", "nat", "-A", *rule.split())
+    try:
+        code, output = apply()
+    finally:
+        run("iptables", "-t", "nat", "-D", *rule.split())
+    assert bool(code) == is_refused, output
+    assert ("port 8080, because the host's firewall already forwards it" in output) == is_refused
+
+
+@pytest.mark.userspace_only
 def test_the_ports_and_addresses_of_the_host_are_refused(apply):
     with serving(HOST, port=8080):
         assert "cannot forward tcp port 8080, because the host itself listens on it" in apply()[1]
