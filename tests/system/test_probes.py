@@ -155,6 +155,33 @@ def test_a_gateway_and_the_undeclared_machines_of_a_lan(site):
     assert_verdict(probed(site, "edge-host", "198.51.100.77", 80), "unanswered", "", "no machine answers")
 
 
+def test_the_vlan_interface_of_a_namespace(site):
+    assert_verdict(probed(site, "edge-host", "198.51.100.60", 81), "refused", "trunked:eth0.205")
+    assert_verdict(probed(site, "trunked:eth0.205", "198.51.100.1", 80), "answered", "")
+
+
+def test_an_undeclared_address_may_belong_to_an_endpoint(site):
+    with changed("leased", "ip address add 198.51.100.151/24 dev eth0", "ip -4 address flush dev eth0"):
+        assert_verdict(probed(site, "edge-host", "198.51.100.151", 81), "refused", "", "198.51.100.151")
+
+
+def test_a_routed_address_that_nobody_has(site, tmp_path):
+    file = tmp_path / "t.yaml"
+    file.write_text(SITE.replace(", audit: true", "").replace("{network: wan}", "{network: back}"))
+    site.apply(file)
+    try:
+        assert_verdict(probed(site, "web", "10.2.0.78", 80), "unanswered", "", "no machine answers")
+    finally:
+        file.write_text(SITE)
+        site.apply(file)
+
+
+def test_a_probe_claims_no_address_of_another_machine(site):
+    result = probed(site, "leased", "198.51.100.1", 80, packet="ip_src=198.51.100.152")
+    assert_verdict(result, "not-sent", "", "198.51.100.152")
+    assert not inside("ip", "neighbour", "show", "198.51.100.152", namespace="isp")
+
+
 @VERSIONS
 def test_large_packets(site, version):
     assert_verdict(probed(site, "web", "db", 80, size=1500, version=version), "answered", "", "1500 bytes")

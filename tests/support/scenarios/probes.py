@@ -42,6 +42,9 @@ nodes:
     interfaces: {eth0: {network: back, ip: 10.2.0.30/24, acls: db, audit: true}}}
   other: {kind: namespace, bridge: br, interfaces: {eth0: {network: back, ip: 10.2.0.40/24}}}
   front2: {kind: namespace, bridge: br, interfaces: {eth0: {network: front, ip: 10.1.0.40/24}}}
+  trunked: {kind: namespace, bridge: br,
+    interfaces: {eth0: {network: front, ip: 10.1.0.50/24}, eth0.205: {network: wan, ip: 198.51.100.60/24}}}
+  leased: {kind: namespace, bridge: br, interfaces: {eth0: {network: wan}}}
   edge-host: {kind: namespace, bridge: br, interfaces: {eth0: {network: wan, ip: 198.51.100.50/24}}}
 """
 

@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.probing.watch import Watch
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.packet import RST, SYN
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.views.probe import PortReport, ProbePlan, ProbeSide, ProbeStep, Sighting
@@ -48,7 +49,9 @@ class LocalProbes:
     def run(self, step: ProbeStep) -> PortReport:
         if step.action == "send":
             return self._send(step.plan, step.token)
-        if step.action == "collect" or step.plan.far is None:
+        if step.plan.far is None:
+            return PortReport()
+        if step.action == "collect":
             return self._collect(step.token)
         # The timer ends the watch if the host that has asked for it fails.
         timer = threading.Timer(limit_duration(step.plan), self._collect, (step.token,))
@@ -84,11 +87,12 @@ class LocalProbes:
     def _watch(self, topology: str, side: ProbeSide, token: int) -> Watch:
         names = self._read_names()
         node = names.topology(topology).topology.nodes.get(side.end.partition(":")[0])
-        if node is not None and node.kind == "vm" and self._loop.domains is not None:
+        if isinstance(node, Vm) and self._loop.domains is not None:
             for vm in self._loop.domains.read().domains:
                 if node.domain in (vm.name, vm.uuid) and vm.runs and not is_running(vm):
                     raise UserError(f"VM {vm.name} is {vm.state}", "resume it")
-        end = carrier_of(side.end) if side.end in names.vlans else side.end
+        # The VLAN interface of a namespace has a port of its own.
+        end = carrier_of(side.end) if isinstance(node, Vm) and side.end in names.vlans else side.end
         for (bridge, port), peer in names.port_peers.items():
             if peer == end and names.port_owners[bridge, port].topology == topology:
                 name = names.port_names[bridge, port]

@@ -13,7 +13,7 @@ from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.inventory.endpoints import node_hosts
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.first_hop import UNDECLARED_HOST_MAC
-from vswitchctl.diagnostics.tracing.legs import Leg, Transcript
+from vswitchctl.diagnostics.tracing.legs import Leg
 from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
 from vswitchctl.diagnostics.tracing.trace import Traced
@@ -72,8 +72,9 @@ def check_request(request: TraceRequest) -> None:
         )
 
 
-def find_obstacle(transcript: Transcript) -> str:
+def find_obstacle(traced: Traced) -> str:
     """Return why a packet must not be sent, or ''. Raise UserError unless an endpoint sends it."""
+    transcript = traced.transcript
     if not transcript.source.is_endpoint:
         raise UserError(
             "a probe must start at the port of an endpoint, or its answer would go to another machine",
@@ -86,6 +87,11 @@ def find_obstacle(transcript: Transcript) -> str:
     first = next(iter(transcript.requests), None)
     if first is None or not first.walk.steps or first.sent.packet.is_for_group:
         return "the trace does not lead it through Open vSwitch to one receiver"
+    address = address_of(first.sent.packet.addresses[0])
+    is_chosen = parse_headers(traced.request.packet).keys() & {"nw_src", "ipv6_src"}
+    is_own = address in first.source.addresses(6 if ":" in address else 4)
+    if is_chosen and not is_own and first.sent.packet.fields["dl_dst"] == UNDECLARED_HOST_MAC:
+        return f"its request for a MAC address would take {address} from any machine that has that address"
     steps = chain.from_iterable(leg.walk.steps for leg in transcript.legs)
     is_recorded = any(f"resubmit(,{AUDIT_KEY.id})" in step.actions for step in steps)
     has_audit = any(interface.audit for interface in transcript.source.topology.endpoints().values())
@@ -112,7 +118,8 @@ def make_plan(traced: Traced) -> ProbePlan:
         near=_describe_sender(first.source, first, hosts),
         far=far,
         is_at_guest=guest is not None,
-        doubt="the trace could not follow the whole path" if transcript.loss else _find_doubt(last),
+        doubt="the trace could not follow the whole path" if transcript.loss else _find_doubt(first, last),
+        unresolved=next(iter(last.walk.unresolved), ""),
         ports=(int(fields["tcp_src"]), int(fields["tcp_dst"])) if "tcp_dst" in fields else None,
         far_port=last.frame.fields.get("tcp_dst", ""),
         seconds=PATIENCE + (2 * (emulated.max_delay + emulated.jitter) if emulated else 0),
@@ -134,9 +141,11 @@ def _describe_sender(sender: Sender, leg: Leg, hosts: dict[str, str]) -> ProbeSi
     )
 
 
-def _find_doubt(request: Leg) -> str:
+def _find_doubt(first: Leg, request: Leg) -> str:
     if request.walk.unresolved:
         return f"the switch lacks the MAC address of {request.walk.unresolved[0]}, which may be down"
     if len(request.switching.receivers) > 1 or any(path.end != request.end for path in request.paths):
         return "it may have taken another of several ways"
+    if first.sent.packet.fields["dl_dst"] == UNDECLARED_HOST_MAC:
+        return "the file does not say which machine has the address"
     return ""

@@ -47,13 +47,13 @@ class ProbeService:
         check_request(request)
         faults = ProbeFaults(self._health, self._peers)
         traced = self._trace(request, faults)
-        if obstacle := find_obstacle(traced.transcript):
+        if obstacle := find_obstacle(traced):
             sentence = f"the packet was not sent, because {obstacle}"
             return traced.view, ProbeResult(outcome="not-sent", sentence=sentence)
         attempts = [self._attempt(make_plan(traced))]
         # A router may lose the first packet while it resolves a hop, or its port may belong to a connection.
         again = None if attempts[0].near.answer else self._trace(request, faults)
-        if again and not find_obstacle(again.transcript):
+        if again and not find_obstacle(again):
             traced = again
             attempts.append(self._attempt(make_plan(traced)))
         last = attempts[-1]
@@ -96,14 +96,14 @@ class ProbeService:
             traced = self._trace(TraceRequest(**addressing), faults)
         except UserError:  # The result of the SYN stands without the echo request.
             return None
-        plan = None if find_obstacle(traced.transcript) else make_plan(traced)
+        plan = None if find_obstacle(traced) else make_plan(traced)
         return plan if plan and (plan.near, plan.far) == (syn.near, syn.far) else None
 
     def ping(self, topology: str, pair: ChosenPair, count: int, timeout: float) -> PingResult:
         """Ping from the port of an endpoint on this host, until the first reply and then `count` times."""
         faults = ProbeFaults(self._health, self._peers)
         traced = self._trace(TraceRequest(source=f"{topology}/{pair.source}", to=pair.address), faults)
-        obstacle = find_obstacle(traced.transcript)
+        obstacle = find_obstacle(traced)
         if obstacle == IS_LOST:
             return pair.unreachable(f"not sent: {traced.view.sentence}")
         if obstacle:

@@ -42,8 +42,10 @@ def describe_attempt(attempt: Attempt) -> str:
 def judge(attempt: Attempt, echo: Attempt | None = None) -> ProbeResult:
     """Judge a small packet. `echo` is an echo request that has followed it to the same port."""
     plan, near, far = attempt
-    if attempt.is_unresolved and not near.gap:
-        return _result("unanswered", f"no machine answers for {plan.near.next_hop}, so it is unused or down")
+    is_stuck = plan.unresolved and plan.far is None and not near.answer
+    if (attempt.is_unresolved or is_stuck) and not near.gap:
+        address = plan.near.next_hop if attempt.is_unresolved else plan.unresolved
+        return _result("unanswered", f"no machine answers for {address}, so it is unused or down")
     if plan.far and not (far.first("probe") or far.gap or plan.doubt):
         got = f", and {_name(near.answer)} came from {near.answer.source}" if near.answer else ""
         return _diverged(f"takes the packet to the port of {plan.far.end}", f"it never got there{got}")

@@ -46,6 +46,7 @@ class ProbePlan(RequestBody):
     far: ProbeSide | None = Field(description="The packet's last port, or null if the switch itself answers.")
     is_at_guest: bool = Field(description="True if that port belongs to the destination itself.")
     doubt: str = Field(description="The reason why the packet might rightly miss that port, if any.")
+    unresolved: str = Field("", description="An address whose MAC address a router on the way lacks, if any.")
     ports: tuple[int, int] | None = Field(description="The ports of a SYN, or null for an echo request.")
     far_port: str = Field(description="The destination port after NAT.")
     seconds: float = Field(description="The time to wait for an answer.")
