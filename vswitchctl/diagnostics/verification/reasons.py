@@ -32,7 +32,7 @@ class Why(StrEnum):
 class PairVerdict(NamedTuple):
     """A prediction of whether a packet and its reply pass between two endpoints.
 
-    - `entity` names the responsible ACL, router or controller's bridge, such as 'acls/web'.
+    - `entity` names the responsible ACL, router, controller's bridge or interface, such as 'acls/web'.
     - `rule` is the number of the matching ACL rule, or 0 if there is none.
     - `back` is true if only the reply is dropped.
     - `at_source` is true if the drop happens at the endpoint that opens the connection.
@@ -48,7 +48,7 @@ class PairVerdict(NamedTuple):
     is_relayed: bool = False
 
     @property
-    def is_left_to_controller(self) -> bool:
+    def is_left_open(self) -> bool:
         return self.why is Why.UNDECIDED and bool(self.entity)
 
     def by_rule(self, entry: Entry) -> PairVerdict:
@@ -72,6 +72,10 @@ def explain_verdict(verdict: PairVerdict, source: Endpoint, to: Endpoint) -> str
     endpoint = source if verdict.at_source else to
     name = split_entity(verdict.entity).name
     allowed_by_rule = f"allowed by rule {verdict.rule} of ACL {name}"
+    if verdict.why in (Why.TENANT, Why.NETWORK) and verdict.entity:
+        return f"router {name} forwards only IP packets"
+    if verdict.is_left_open and Section.INTERFACES.has(verdict.entity):
+        return f"the file does not say which address endpoint {to.end} has"
     by_controller = f"the controller of bridge {name} decides"
     by_outside = f"{packet} arrives only if an outside system sends it back in"
     sentences = {
@@ -91,6 +95,6 @@ def explain_verdict(verdict: PairVerdict, source: Endpoint, to: Endpoint) -> str
         Why.ROUTER: f"router {name} does not route the traffic ({packet}) to the destination endpoint",
         Why.CUT: "no links connect the two endpoints",
         Why.SECURITY: f"port security allows only a DHCP server to send {packet}",
-        Why.UNDECIDED: by_controller if verdict.is_left_to_controller else by_outside,
+        Why.UNDECIDED: by_controller if verdict.is_left_open else by_outside,
     }
     return sentences[verdict.why]

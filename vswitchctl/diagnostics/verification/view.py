@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple
 
-from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why, deciding_entity, explain_verdict
+from vswitchctl.diagnostics.verification.undecided_pairs import known_verdicts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.runtime.grouping import group_by
@@ -85,7 +85,7 @@ def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[PairVerdict]) -> 
         # Ignore non-IP traffic, which has the version 0, if IPv4 or IPv6 can be tested.
         indexes_by_version.pop(0, None)
     for indexes in indexes_by_version.values():
-        if not any(verdicts[index].reaches or verdicts[index].is_left_to_controller for index in indexes):
+        if not any(verdicts[index].reaches or verdicts[index].is_left_open for index in indexes):
             return indexes[0]
     return None
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from vswitchctl.diagnostics.verification.controlled_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.reasons import Why
+from vswitchctl.diagnostics.verification.undecided_pairs import known_verdicts
 from vswitchctl.diagnostics.verification.view import find_unmet_expectations
 from vswitchctl.errors import NotFound
 from vswitchctl.reachability.check import decide_assertions
@@ -135,3 +135,28 @@ def test_the_file_cannot_expect_the_controller_to_pass_what_a_managed_bridge_blo
     assert not unmet_pairs(SITE + expect)
     closed = SITE.replace("direction: in, action: allow", "direction: in, action: deny")
     assert unmet_pairs(closed + expect) == [("near:eth0", "web:eth0")]
+
+
+WITHOUT_ADDRESS = """
+name: t
+networks:
+  office: {subnets: 10.5.0.0/24, gateway: 10.5.0.1, external_dhcp: true}
+  web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+  apart: {subnets: 10.2.0.0/24}
+routers: {edge: {networks: [office, web]}}
+acls: {ssh: [{direction: in, action: allow, protocol: tcp, ports: 22}]}
+nodes:
+  br0: {kind: bridge}
+  web: {kind: namespace, bridge: br0, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
+  pc: {kind: namespace, bridge: br0, interfaces: {eth0: {network: office, ip: 10.5.0.11/24}}}
+  apart: {kind: namespace, bridge: br0, interfaces: {eth0: {network: apart, ip: 10.2.0.11/24}}}
+  leased: {kind: namespace, bridge: br0, interfaces: {eth0: {network: office, acls: ssh}}}
+"""
+
+
+@pytest.mark.parametrize(("source", "expected"), [("web", {"tcp 22"}), ("pc", {"tcp 22"}), ("apart", set())])
+def test_traffic_to_an_endpoint_without_an_address_is_not_called_blocked(source, expected):
+    expectations = Expectations(load_text(WITHOUT_ADDRESS).require())
+    verdicts = known_verdicts(expectations, f"{source}:eth0", "leased:eth0")
+    pairs = zip(expectations.traffic, verdicts, strict=True)
+    assert {kind.name for kind, verdict in pairs if verdict.why is Why.UNDECIDED} == expected

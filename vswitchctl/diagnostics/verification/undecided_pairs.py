@@ -1,16 +1,22 @@
-"""Leave undecided what a user's controller can change between two endpoints."""
+"""Leave undecided what depends on a user's controller, or on an address that the file lacks."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+from vswitchctl.diagnostics.verification.endpoint import Endpoint
 from vswitchctl.diagnostics.verification.expectations import Expectations
+from vswitchctl.diagnostics.verification.predictions import services_of
 from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why
 from vswitchctl.model.entity_id import Section
-from vswitchctl.reachability.ranges import NOTHING
+from vswitchctl.reachability.addresses import ROUTABLE
+from vswitchctl.reachability.connections import is_linked
+from vswitchctl.reachability.passages import passages
+from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import services
 from vswitchctl.topology.queries.forwarding_endpoints import find_controller
+from vswitchctl.topology.queries.traffic_classes import Addressing
 
 _BY_MANAGED_BRIDGES: Final = frozenset({Why.RULE, Why.NO_RULE, Why.TENANT, Why.NETWORK})
 
@@ -26,7 +32,8 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence
     receiver = expectations.endpoints[to]
     bridge = sender.station.controlled_bridge or receiver.station.controlled_bridge
     if not bridge:
-        return verdicts
+        is_unknown = not receiver.primary and not any(verdict.reaches for verdict in verdicts)
+        return list(_to_unknown_address(expectations, sender, receiver)) if is_unknown else verdicts
     is_near = bool(find_controller(expectations.topology, [sender.network], [receiver.network]))
     passing = NOTHING
     if is_near or expectations.pair(source, to).ways:
@@ -41,3 +48,16 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence
         is_blocked = verdict.why is Why.ADDRESS or (verdict.why in _BY_MANAGED_BRIDGES and not may_pass)
         known.append(verdict if is_blocked else PairVerdict(False, Why.UNDECIDED, Section.NODES.id(bridge)))
     return known
+
+
+def _to_unknown_address(expectations: Expectations, sender: Endpoint, to: Endpoint) -> Iterator[PairVerdict]:
+    """Leave the direct traffic undecided that would pass for some address of the receiver."""
+    passing = NOTHING
+    for way in expectations.pair(sender.end, to.end).ways:
+        unicast = way._replace(destinations=way.destinations & ROUTABLE)
+        if way.is_certain and not way.targets and is_linked(sender.party, to.party, way):
+            passing |= Ranges.union(one.way.services for one in passages(sender.party, to.party, unicast))
+    for kind, verdict in zip(expectations.traffic, expectations.verdicts(sender.end, to.end), strict=True):
+        is_direct = kind.version and kind.way is Addressing.DIRECT
+        may_pass = is_direct and passing & services_of(kind).sample
+        yield PairVerdict(False, Why.UNDECIDED, Section.INTERFACES.id(to.end)) if may_pass else verdict
