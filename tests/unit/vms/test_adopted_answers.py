@@ -9,15 +9,21 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.samples.adoption import DEFAULT, adopt_network, completed
+from tests.support.samples.changed_shop import stored
 from vswitchctl.changes.assertions import assertion_issues
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.changes.feature_hooks import HostChange
+from vswitchctl.changes.prepare import prepare
+from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.nat_paths import find_nat_paths
+from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.adoption.health import check_adopted
 from vswitchctl.features.dhcp.stale_settings import stale_settings
+from vswitchctl.intent.topologies.prepared import Basis
 from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.reachability.check import stored_assertion_views
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.queries.traffic_classes import Addressing, list_traffic_classes, with_other_ways
@@ -121,3 +127,27 @@ def test_a_denial_covers_the_other_addresses_of_a_vm(direction, side, pair):
     verdicts = zip(expected.traffic, expected.verdicts(*(ends[index] for index in pair)), strict=True)
     tcp = {kind.way: verdict.reaches for kind, verdict in verdicts if (kind.version, kind.protocol) == (4, 6)}
     assert not tcp[Addressing.OTHER_ADDRESS] and not tcp[Addressing.DIRECT]
+
+
+def with_address(address):
+    return PLAIN.replace("    portgroups:", f"    addresses: {{db: {address}}}\n    portgroups:")
+
+
+@pytest.mark.parametrize(
+    ("address", "words"),
+    [("192.168.122.10", "to VM 'web'"), ("192.168.122.1", "of the host"), ("10.0.0.1", "not in libvirt's")],
+)
+def test_a_fixed_address_must_be_free_in_libvirts_subnet(address, words):
+    nics = {"default": with_web(PLAIN).joined_nics}
+    basis = Basis(stored(PLAIN), joined_nics=nics, libvirt_networks=(DEFAULT,))
+
+    def change(text):
+        prepare(DocumentRequest(TopologyDocument(topology=stored(text).topology)), basis)
+
+    change(with_address("192.168.122.77"))
+    with pytest.raises(InvalidTopology, match=words):
+        change(with_address(address))
+
+
+def test_a_vm_whose_address_the_file_gives_away_keeps_its_rules():
+    assert not with_web(with_address("192.168.122.10")).refused_nics

@@ -75,6 +75,9 @@ def test_an_untouched_file_becomes_the_file_of_this_release(convert):
         ("[192.168.122.1]", "[192.0.2.53]"),
         ("-192.168.122.254]", "-192.168.122.99]"),
         ("out, action: allow}", "out, action: allow, to: {dns: example.org}}"),
+        ("out, action: allow}", "out, action: allow, to: outside}"),
+        ("out, action: allow}", "out, action: allow, protocol: tcp, ports: 443}"),
+        ("  vms:\n", "  vms:\n  - {direction: out, action: deny, to: 192.168.0.0/16}\n"),
     ],
 )
 def test_a_network_keeps_our_service_if_the_user_has_added_to_it(convert, old, new):
@@ -83,6 +86,11 @@ def test_a_network_keeps_our_service_if_the_user_has_added_to_it(convert, old, n
     network = convert(text).networks["default"]
     assert network.dhcp == stored(text).topology.networks["default"].dhcp
     assert network.host_ip == "192.168.122.1"
+
+
+def test_a_rule_that_spares_dns_does_not_keep_our_service(convert):
+    text = OLD.replace("  vms:\n", "  vms:\n  - {direction: out, action: deny, protocol: tcp, ports: 25}\n")
+    assert convert(text).networks["default"].dhcp is None
 
 
 def test_a_route_of_the_user_stays(convert):

@@ -6,12 +6,14 @@ not converted, because that definition cannot be read, is valid too, and keeps i
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_network
 
+from openflow_apps.dhcp.app import DNS_PORT
 from vswitchctl.drivers.libvirt.network_definition import Definition, read_definition
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.interfaces import Interface, PortGroup
 from vswitchctl.model.document.links import Link
@@ -27,6 +29,7 @@ from vswitchctl.topology.addresses.ranges import Span, SpanSet
 from vswitchctl.topology.queries.adopted import adopted_networks
 from vswitchctl.topology.queries.dns_names import names_by_acl
 from vswitchctl.topology.queries.routing import router_of
+from vswitchctl.topology.queries.traffic_classes import spans
 from vswitchctl.topology.validate import issues
 
 
@@ -56,7 +59,9 @@ def needs_own_service(topology: Topology, name: str, definition: Definition) -> 
     interfaces = [nic for nic in topology.endpoints().values() if nic.network == name]
     users: list[Interface | PortGroup] = [*interfaces, *network.portgroups.values()]
     for settings in users:
-        if settings.dhcp is not None or not names_by_acl(topology).keys().isdisjoint(settings.acls):
+        has_dns_names = not names_by_acl(topology).keys().isdisjoint(settings.acls)
+        rules = (rule for acl in settings.acls for rule in topology.acls.get(acl, ()))
+        if settings.dhcp is not None or has_dns_names or _may_stop_queries(rules):
             return True
     if any(nic.chosen is not None for nic in interfaces):
         return True
@@ -71,6 +76,16 @@ def needs_own_service(topology: Topology, name: str, definition: Definition) -> 
     withheld = set(network.reserved).difference(host.ip for host in known)
     has_own_range = set(map(Span.of, network.range)) != set(map(Span.of, definition.ranges))
     return has_own_range or any(pool.overlapping(Span.of(text)) for text in withheld)
+
+
+def _may_stop_queries(rules: Iterable[Rule]) -> bool:
+    """Check whether rules may stop DNS queries to the host. Those to our own service need no rule."""
+    outbound = [rule for rule in rules if rule.direction == "out"]
+    for rule in outbound:
+        has_port = not rule.ports or any(first <= DNS_PORT <= last for first, last in spans(rule.ports))
+        if rule.protocol in ("any", "udp") and has_port and (rule.action != "allow" or not rule.peer.named):
+            return rule.action != "allow"
+    return bool(outbound)
 
 
 def _convert(topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition) -> Topology:

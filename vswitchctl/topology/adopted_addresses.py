@@ -1,0 +1,39 @@
+"""Find the fixed addresses that libvirt cannot give to the VMs of an adopted network."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from ipaddress import ip_address, ip_interface
+
+from vswitchctl.model.document.assigned_addresses import split_entry
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.state.domains import LibvirtNetwork
+from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_name
+from vswitchctl.topology.checks.subject import Issue
+from vswitchctl.topology.queries.assigned_addresses import assignees
+
+
+def find_unusable_addresses(
+    declared: Topology, nics: Iterable[JoinedNic], libvirt_networks: Iterable[LibvirtNetwork]
+) -> Iterator[Issue]:
+    """Yield an error for each entry under `addresses` that is taken or outside libvirt's subnets."""
+    holders = {}
+    for nic in nics if assignees(declared) else ():
+        holders.update({(nic.network, strip_prefix_length(text)): nic for text in nic.ip.split()})
+    host_addresses = {network.name: network.addresses for network in libvirt_networks}
+    for (name, address), entry in assignees(declared).items():
+        network = declared.networks[name]
+        if not network.has_libvirt_leases:
+            continue
+        path = ("networks", name, "addresses", entry)
+        of_host = [ip_interface(text) for text in host_addresses.get(libvirt_name(name, network), ())]
+        holder = holders.get((name, address))
+        if holder is not None and holder.domain_name != split_entry(entry)[0]:
+            remedy = "choose another address, or first give that VM another one and renew its lease"
+            yield Issue(path, f"libvirt has given {address} to VM '{holder.name}'", remedy)
+        elif any(own.ip == ip_address(address) for own in of_host):
+            yield Issue(path, f"{address} is the address of the host", "choose another address")
+        elif of_host and not any(ip_address(address) in own.network for own in of_host):
+            subnets = ", ".join(str(own.network) for own in of_host)
+            yield Issue(path, f"{address} is not in libvirt's network", f"choose an address in {subnets}")
