@@ -19,6 +19,7 @@ from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.nat_paths import find_nat_paths
 from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.compile_rules import AclSets
+from vswitchctl.features.acl.hidden_rules import hidden_rules
 from vswitchctl.features.adoption.health import check_adopted
 from vswitchctl.features.dhcp.stale_settings import stale_settings
 from vswitchctl.intent.topologies.prepared import Basis
@@ -151,3 +152,13 @@ def test_a_fixed_address_must_be_free_in_libvirts_subnet(address, words):
 
 def test_a_vm_whose_address_the_file_gives_away_keeps_its_rules():
     assert not with_web(with_address("192.168.122.10")).refused_nics
+
+
+@pytest.mark.parametrize(
+    ("peer", "is_hidden"), [("192.168.122.1/32", False), ("any", False), ("outside", True)]
+)
+def test_the_outside_hides_no_rule_for_libvirts_subnet(peer, is_hidden):
+    rules = f"out, action: allow, to: outside}}\n{{indent}}- {{direction: out, action: allow, to: {peer}}}"
+    indent = re.search(r"(?m)^ *(?=- \{direction: out)", PLAIN)[0]
+    text = PLAIN.replace("out, action: allow}", rules.replace("{indent}", indent)).replace(", to: any", "")
+    assert bool(list(hidden_rules(stored(text).topology, [("vms",)]))) == is_hidden
