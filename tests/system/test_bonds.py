@@ -145,3 +145,10 @@ def test_an_interface_joins_a_bond_and_leaves_it(stack: Stack, tmp_path: Path) -
         stack.apply(bonded(tmp_path, ["wan1"]))
         until_pinged("desk", OUTSIDE, "the outside answers by the other interface")
         assert stack.vsctl("list-br") == "bo-a"
+
+
+def test_a_probe_watches_the_members_of_a_bond(stack: Stack, tmp_path: Path) -> None:
+    with rack_switch(DEVICES):
+        stack.apply(bonded(tmp_path, mode="active-backup"))
+        until_pinged("desk", OUTSIDE, "the outside answers")
+        assert "left through wan" in stack.cli("trace", "desk", OUTSIDE, "--send")

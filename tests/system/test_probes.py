@@ -191,6 +191,11 @@ def test_large_packets(site, version):
             assert result["outcome"] == "too-large" and "db:eth0 is too small" in result["sentence"], result
 
 
+def test_a_trace_doubts_a_bridged_packet_above_the_mtu_of_its_receiver(site):
+    site.cli("trace", "198.51.100.1", "edge-host", "--size", "1500")
+    assert "has an MTU of 1500" in site.cli("trace", "198.51.100.1", "edge-host", "--size", "1501", code=1)
+
+
 def test_a_small_mtu_on_the_wire(site):
     with changed("isp", "ip link set eth0 mtu 1300", "ip link set eth0 mtu 1500"):
         assert_verdict(probed(site, "web", SERVER, size=1500), "too-large", "", "small packets return")

@@ -15,7 +15,7 @@ from vswitchctl.diagnostics.probing.watch import Watch
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.packet import RST, SYN
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.nodes import Vm
+from vswitchctl.model.document.nodes import Uplink, Vm
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.views.probe import PortReport, ProbePlan, ProbeSide, ProbeStep, Sighting
@@ -102,6 +102,8 @@ class LocalProbes:
         else:  # The endpoint is behind a Linux bridge.
             target = find_target(names.intent, f"{topology}/{end}", self._loop.host)
             devices = target.find_device_names(self._loop)
+        if not devices and isinstance(node, Uplink):  # A patch port leads to the bridge of a bond.
+            devices = tuple(node.interfaces)
         if not devices:
             raise UserError(f"the port of {side.end} has no device on host '{self._loop.host}'")
         return Watch(devices, side.address, token)
