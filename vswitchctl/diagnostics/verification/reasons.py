@@ -75,7 +75,7 @@ def explain_verdict(verdict: PairVerdict, source: Endpoint, to: Endpoint) -> str
     if verdict.why in (Why.TENANT, Why.NETWORK) and verdict.entity:
         return f"router {name} forwards only IP packets"
     if verdict.is_left_open and Section.INTERFACES.has(verdict.entity):
-        return f"the file does not say which address endpoint {to.end} has"
+        return f"the file does not say which address endpoint {name} has"
     by_controller = f"the controller of bridge {name} decides"
     by_outside = f"{packet} arrives only if an outside system sends it back in"
     sentences = {

@@ -32,8 +32,8 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence
     receiver = expectations.endpoints[to]
     bridge = sender.station.controlled_bridge or receiver.station.controlled_bridge
     if not bridge:
-        is_unknown = not receiver.primary and not any(verdict.reaches for verdict in verdicts)
-        return list(_to_unknown_address(expectations, sender, receiver)) if is_unknown else verdicts
+        is_known = (sender.primary and receiver.primary) or any(verdict.reaches for verdict in verdicts)
+        return verdicts if is_known else list(_with_unknown_address(expectations, sender, receiver))
     is_near = bool(find_controller(expectations.topology, [sender.network], [receiver.network]))
     passing = NOTHING
     if is_near or expectations.pair(source, to).ways:
@@ -50,14 +50,17 @@ def known_verdicts(expectations: Expectations, source: str, to: str) -> Sequence
     return known
 
 
-def _to_unknown_address(expectations: Expectations, sender: Endpoint, to: Endpoint) -> Iterator[PairVerdict]:
-    """Leave the direct traffic undecided that would pass for some address of the receiver."""
+def _with_unknown_address(
+    expectations: Expectations, sender: Endpoint, to: Endpoint
+) -> Iterator[PairVerdict]:
+    """Leave the direct traffic undecided that would pass with some address of an endpoint that has none."""
+    undecided = PairVerdict(False, Why.UNDECIDED, Section.INTERFACES.id(sender.end if to.primary else to.end))
     passing = NOTHING
     for way in expectations.pair(sender.end, to.end).ways:
-        unicast = way._replace(destinations=way.destinations & ROUTABLE)
+        unicast = way.narrowed(sender.primary or ROUTABLE, to.primary or ROUTABLE)
         if way.is_certain and not way.targets and is_linked(sender.party, to.party, way):
             passing |= Ranges.union(one.way.services for one in passages(sender.party, to.party, unicast))
     for kind, verdict in zip(expectations.traffic, expectations.verdicts(sender.end, to.end), strict=True):
         is_direct = kind.version and kind.way is Addressing.DIRECT
         may_pass = is_direct and passing & services_of(kind).sample
-        yield PairVerdict(False, Why.UNDECIDED, Section.INTERFACES.id(to.end)) if may_pass else verdict
+        yield undecided if may_pass else verdict

@@ -160,3 +160,9 @@ def test_traffic_to_an_endpoint_without_an_address_is_not_called_blocked(source,
     verdicts = known_verdicts(expectations, f"{source}:eth0", "leased:eth0")
     pairs = zip(expectations.traffic, verdicts, strict=True)
     assert {kind.name for kind, verdict in pairs if verdict.why is Why.UNDECIDED} == expected
+
+
+def test_traffic_from_an_address_that_a_vm_may_get_is_not_called_blocked():
+    text = WITHOUT_ADDRESS.replace("external_dhcp: true", "external_dhcp: true, libvirt: true")
+    assert why("leased", "web", site=text) is Why.UNDECIDED
+    assert why("leased", "apart", site=text) is not Why.UNDECIDED
