@@ -81,6 +81,11 @@ def assert_bridge_carries_the_host() -> None:
     assert "mirred" not in run("tc", "filter", "show", "dev", "eth0", "ingress")
 
 
+def test_a_probe_reaches_the_host_as_a_machine_of_the_lan(stack: Stack) -> None:
+    until_pinged("web", HOST, "the host is connected to the bridge")
+    assert "left through wan" in stack.cli("trace", "web", HOST, "--send")
+
+
 def test_the_host_gets_its_nic_back_and_the_daemon_waits_for_the_address(
     stack: Stack, tmp_path: Path
 ) -> None:

@@ -104,6 +104,9 @@ class LocalProbes:
             devices = target.find_device_names(self._loop)
         if not devices and isinstance(node, Uplink):  # A patch port leads to the bridge of a bond.
             devices = tuple(node.interfaces)
+        devices += tuple(
+            names.port_names[port] for port, uplink in names.host_shares.items() if uplink == end
+        )
         if not devices:
             raise UserError(f"the port of {side.end} has no device on host '{self._loop.host}'")
         return Watch(devices, side.address, token)

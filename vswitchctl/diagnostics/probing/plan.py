@@ -24,6 +24,7 @@ from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import AUDIT_KEY
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.endpoint_routes import find_route
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PATIENCE: Final = scaled(1.1)
 """The seconds to wait for each answer. Linux repeats an unanswered ARP request after one second."""
@@ -87,10 +88,7 @@ def find_obstacle(traced: Traced) -> str:
     first = next(iter(transcript.requests), None)
     if first is None or not first.walk.steps or first.sent.packet.is_for_group:
         return "the trace does not lead it through Open vSwitch to one receiver"
-    address = address_of(first.sent.packet.addresses[0])
-    is_chosen = parse_headers(traced.request.packet).keys() & {"nw_src", "ipv6_src"}
-    is_own = address in first.source.addresses(6 if ":" in address else 4)
-    if is_chosen and not is_own and first.sent.packet.fields["dl_dst"] == UNDECLARED_HOST_MAC:
+    if address := _find_claimed_address(traced.request, first):
         return f"its request for a MAC address would take {address} from any machine that has that address"
     steps = chain.from_iterable(leg.walk.steps for leg in transcript.legs)
     is_recorded = any(f"resubmit(,{AUDIT_KEY.id})" in step.actions for step in steps)
@@ -98,6 +96,18 @@ def find_obstacle(traced: Traced) -> str:
     if is_recorded or (transcript.loss is not None and has_audit):  # An unknown path may lead anywhere.
         return "audit mode could record it, and 'acl suggest' would then propose to allow it"
     return ""
+
+
+def _find_claimed_address(request: TraceRequest, first: Leg) -> str:
+    """Return the source address of a probe that needs ARP, if another machine may have that address."""
+    source = first.source
+    address = address_of(first.sent.packet.addresses[0])
+    is_declared = address in source.addresses(6 if ":" in address else 4)
+    if is_declared or first.sent.packet.fields["dl_dst"] != UNDECLARED_HOST_MAC:
+        return ""
+    is_chosen = parse_headers(request.packet).keys() & {"nw_src", "ipv6_src"}
+    is_virtual = source.end in possible_holders(source.topology, source.network, address)
+    return address if is_chosen or is_virtual else ""
 
 
 def make_plan(traced: Traced) -> ProbePlan:

@@ -12,6 +12,7 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import address_of
 from vswitchctl.model.views.trace import TraceRequest
+from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 _FIELDS = {4: ("nw_src", "nw_dst"), 6: ("ipv6_src", "ipv6_dst")}
 
@@ -30,6 +31,8 @@ def with_learned_addresses(
     if not is_ip or all(end.ip_interfaces for end in ends):
         return headers
     own = _list_addresses(source, hosts, local)
+    # Virtual IPs come last, because another endpoint may have taken them.
+    own.sort(key=lambda text: source.end in possible_holders(source.topology, source.network, text))
     given = address_of(request.to)
     peers = [given] if given else _list_addresses(to, hosts, local)
     for version in _list_versions(request, headers):
