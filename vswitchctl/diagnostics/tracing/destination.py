@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from ipaddress import ip_address, ip_interface
+from ipaddress import IPv4Address, ip_interface
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.learned_addresses import is_resolved
@@ -16,7 +16,7 @@ from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, group_mac, 
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.lan_entry import is_for_nat
 from vswitchctl.diagnostics.tracing.namespace_state import has_address
-from vswitchctl.diagnostics.tracing.nat_targets import VirtualTarget, find_traced_target, find_virtual_target
+from vswitchctl.diagnostics.tracing.nat_targets import find_traced_target
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
@@ -25,6 +25,7 @@ from vswitchctl.model.document.nodes import LinuxBridge
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
+from vswitchctl.topology.queries.nat import outer_owner, receiving_ends
 from vswitchctl.topology.queries.routing import find_router, is_routed, router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
@@ -38,11 +39,27 @@ class Addressee(NamedTuple):
 
 
 def find_addressee(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Addressee:
-    endpoint = _find_destination(hosts, source, request, headers)
-    virtual = find_virtual_target(hosts, source, request, headers) or _find_virtual_ip(source, request.to)
-    holders = _locate_holders(hosts, source, virtual.holders)
+    """Find the destination by its name, or among the NAT addresses and in the source's networks."""
+    text = request.to or headers.get("nw_dst") or headers.get("ipv6_dst", "")
+    address = address_of(text)
+    if not address:
+        return Addressee(None if request.to is None else hosts.find_endpoint(text))
+    topology = source.topology
+    target = find_traced_target(hosts, source, address, request, headers)
+    if target and target.end:
+        endpoint: Sender | None = hosts.find_endpoint(f"{topology.name}/{target.end}")
+    else:
+        endpoint = _find_by_address(hosts, source, address)
+    if target and not target.end:
+        virtual_ip = str(IPv4Address(target.address))
+        router = topology.routers[outer_owner(topology, address) or ""]
+        ends: Iterable[str] = receiving_ends(topology, router, target)
+    else:
+        virtual_ip = address
+        ends = _list_routed_holders(source, address) if request.to else ()
+    holders = _locate_holders(hosts, source, ends)
     # Only the trace can show which endpoint holds a virtual IP now.
-    return Addressee(None, virtual.address, holders) if holders else Addressee(endpoint)
+    return Addressee(None, virtual_ip, holders) if holders else Addressee(endpoint)
 
 
 def choose_goal(source: Sender, addressee: Addressee, request: TraceRequest, packet: Packet) -> Destination:
@@ -128,21 +145,8 @@ def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
     return ""
 
 
-def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers) -> Sender | None:
-    """Find the destination endpoint by name or by IP address, or return None.
-
-    An address is looked up among the NAT addresses and in the networks that the source can reach.
-    """
-    text = request.to or headers.get("nw_dst") or headers.get("ipv6_dst") or ""
-    try:
-        address = str(ip_address(text))
-    except ValueError:
-        if request.to is None:
-            return None
-        return hosts.find_endpoint(text)
-    nat_target = find_traced_target(hosts, source, address, request, headers)
-    if nat_target is not None:
-        return hosts.find_endpoint(nat_target)
+def _find_by_address(hosts: Hosts, source: Sender, address: str) -> Sender | None:
+    """Return the connected endpoint that has an address in a network that the source can reach."""
     topology = source.topology
     declaring = declaring_ends(topology, address)
     ends = [declaring.get(network) for network in (source.network, *other_networks_of_router(source))]
@@ -157,16 +161,13 @@ def _find_destination(hosts: Hosts, source: Sender, request: TraceRequest, heade
     return None
 
 
-def _find_virtual_ip(source: Sender, text: str | None) -> VirtualTarget:
-    """Return the endpoints that share an address in the other networks of the sender's router, if any."""
-    address = address_of(text)
-    holders: list[str] = []
-    for network in other_networks_of_router(source) if address else ():
+def _list_routed_holders(source: Sender, address: str) -> Iterator[str]:
+    """Yield the endpoints that share an address in the other networks of the sender's router."""
+    for network in other_networks_of_router(source):
         if not is_routed(source.topology.networks[network], address):
             continue  # `allowed` may list any prefix, but the router seeks a holder only within the subnets.
         if not is_resolved(source.topology, network, address):  # Other machines could have it too.
-            holders += possible_holders(source.topology, network, address)
-    return VirtualTarget(address, tuple(holders))
+            yield from possible_holders(source.topology, network, address)
 
 
 def _locate_holders(hosts: Hosts, source: Sender, ends: Iterable[str]) -> frozenset[str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Address
-from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.packet_fields import Headers
@@ -21,45 +20,13 @@ from vswitchctl.topology.queries.nat import (
     Target,
     find_nat_target,
     forward_targets,
-    has_virtual_target,
     outer_owner,
-    receiving_ends,
 )
 from vswitchctl.topology.queries.routing import find_router
 from vswitchctl.topology.similar_names import list_some
 
 
-class VirtualTarget(NamedTuple):
-    """A virtual IP to which NAT leads, and the interfaces that can hold it."""
-
-    address: str
-    holders: tuple[str, ...]
-
-
 def find_traced_target(
-    hosts: Hosts, source: Sender, address: str, request: TraceRequest, headers: Headers
-) -> str | None:
-    """Return the interface to which NAT forwards a packet for an outside address, or None."""
-    nat_target = _find_target(hosts, source, address, request, headers)
-    return f"{source.topology.name}/{nat_target.end}" if nat_target and nat_target.end else None
-
-
-def find_virtual_target(
-    hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
-) -> VirtualTarget | None:
-    """Return the virtual IP to which NAT forwards a traced packet, or None."""
-    topology = source.topology
-    address = address_of(request.to or headers.get("nw_dst"))
-    router = topology.routers.get(outer_owner(topology, address) or "") if address else None
-    if router is None or not has_virtual_target(topology, router):
-        return None
-    nat_target = _find_target(hosts, source, address, request, headers)
-    if nat_target is None or nat_target.end:
-        return None
-    return VirtualTarget(str(IPv4Address(nat_target.address)), receiving_ends(topology, router, nat_target))
-
-
-def _find_target(
     hosts: Hosts, source: Sender, address: str, request: TraceRequest, headers: Headers
 ) -> Target | None:
     """Return the target to which NAT forwards a packet for an outside address, or None.
