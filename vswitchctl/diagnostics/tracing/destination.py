@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv4Address, ip_interface
+from ipaddress import IPv4Address, ip_address
 from typing import NamedTuple
 
 from vswitchctl.diagnostics.flows.learned_addresses import is_resolved
@@ -21,7 +21,7 @@ from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.walk import Walk
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.document.node_index import interfaces_in
-from vswitchctl.model.document.nodes import LinuxBridge
+from vswitchctl.model.document.nodes import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
@@ -80,19 +80,16 @@ def goal_of(source: Sender, to: Sender | None) -> Destination:
     Otherwise, reaching an uplink or a Linux bridge is enough.
     """
     if to is not None:
-        same_network = (to.topology.name, to.network) == (source.topology.name, source.network)
         router = find_router(source.topology, source.network)
         same_router = (
             to.topology.name == source.topology.name
             and router is not None
             and to.network in (*router.networks, router.outside)
         )
-        apart = "" if same_network or same_router else f"network {to.network}"
+        apart = "" if source.shares_network(to) or same_router else f"network {to.network}"
         return Destination(frozenset({to.via or to.end}), end=True, apart=apart)
-    nodes = source.topology.nodes
-    uplinks = {name for name, node in nodes.items() if node.kind == "uplink"}
-    linux_bridges = {name for name, node in nodes.items() if isinstance(node, LinuxBridge)}
-    return Destination(frozenset(uplinks | linux_bridges))
+    nodes = source.topology.nodes.items()
+    return Destination(frozenset(name for name, node in nodes if isinstance(node, Uplink | LinuxBridge)))
 
 
 def narrow_goal(
@@ -108,10 +105,9 @@ def narrow_goal(
     end = _find_taker(hosts, walk, source, address)
     if end:
         return Destination(frozenset({end})), end
-    routed = any(step.table == ROUTE.id for step in walk.steps)
     next_hops = set(filter(source.topology.interface, walk.reached)) - {source.end}
-    flooded = any(step.table == FLOOD.id for step in walk.steps) and len(walk.reached) > 1
-    if routed and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
+    flooded = walk.passes(FLOOD) and len(walk.reached) > 1
+    if walk.passes(ROUTE) and next_hops and not flooded and goal.wanted.isdisjoint(walk.reached):
         return Destination(frozenset(next_hops), is_next_hop=True), address
     return goal, address
 
@@ -124,7 +120,7 @@ def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
     uplink, which a router does not translate.
     """
     topology = source.topology
-    has_passed_router = any(step.table == ROUTE.id for step in walk.steps)
+    has_passed_router = walk.passes(ROUTE)
     for end, fields in walk.arrived.items():
         interface = topology.interface(end)
         if interface is None or end == source.end or not address_of(address):
@@ -140,7 +136,7 @@ def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
     version = 4 if walk.translations else 6
     for end in walk.reached:
         interface = topology.interface(end)
-        if interface is not None and address in _addresses(interface.ip, version):
+        if interface is not None and address in interface.bare_ips and ip_address(address).version == version:
             return end
     return ""
 
@@ -187,8 +183,3 @@ def other_networks_of_router(source: Sender) -> list[str]:
     routers = router_of(source.topology)
     own_router = routers.get(source.network)
     return [name for name, router in routers.items() if router == own_router and name != source.network]
-
-
-def _addresses(texts: Iterable[str], version: int) -> list[str]:
-    addresses = (ip_interface(text).ip for text in texts)
-    return [str(address) for address in addresses if address.version == version]

@@ -19,8 +19,7 @@ def find_forwarding_end(source: Sender, packet: Packet, walk: Walk) -> str:
     nodes = forwarders(topology)
     if not nodes:
         return ""
-    tables = {step.table for step in walk.steps}
-    is_routed = ROUTE.id in tables and (FLOOD.id not in tables or len(walk.reached) == 1)
+    is_routed = walk.passes(ROUTE) and (not walk.passes(FLOOD) or len(walk.reached) == 1)
     for end, interface in topology.endpoints().items():
         if end == source.end or split_end(end).node not in nodes:
             continue

@@ -45,7 +45,7 @@ def enter_at_active_gateway(hosts: Hosts, source: Sender, packet: Packet) -> tup
         with suppress(HostDown, NotFound):  # The next host may have taken over from this one.
             entry = hosts.find_entry(f"{source.topology.name}/{uplink}")
             walk = Walker(hosts.appctl, hosts.names, to_all, {}).from_port(entry.bridge, entry.port)
-            if any(step.table == ROUTE.id for step in walk.steps):
+            if walk.passes(ROUTE):
                 return replace(entry, arrival_network=source.network), to_all
     return None
 

@@ -287,16 +287,13 @@ def _interface_of_zone(names: HostNames, bridge: str, zone: int) -> str:
 
 def is_flood_without_receivers(traced: Traced, port: int) -> bool:
     """Check whether a broadcast or multicast frame was dropped because it had no receivers."""
-    target = headers(traced.flow).get("dl_dst", "")
     floods = [step.actions for step in traced.steps if step.table == FLOOD.id and step.priority]
     if not floods:
         return False
     output_ports: set[int] = set()
     for actions in floods:
         output_ports.update(int(number, 0) for number in _FLOOD_PORT.findall(",".join(actions)))
-    first_octet = int(target[:2] or "0", 16)
-    is_multicast = bool(first_octet & 1)
-    return is_multicast and output_ports <= {port}
+    return Packet(headers(traced.flow)).is_for_group and output_ports <= {port}
 
 
 def is_reply_to_probe(traced: Traced) -> bool:

@@ -34,12 +34,7 @@ def describe_missing_helper(hosts: Hosts, packet: Packet, walk: Walk) -> dict[st
 
 def _changes_server_port(walk: Walk) -> bool:
     """Check for a port forward to another port, which gets no helper whatever the setting is."""
-    for translation in walk.translations:
-        _, old_port = translation.before
-        _, new_port = translation.after
-        if translation.side == "dst" and old_port != new_port:
-            return True
-    return False
+    return any(translation.side == "dst" and translation.changes_port for translation in walk.translations)
 
 
 def _find_bridge_without_helper(walk: Walk) -> str:

@@ -163,7 +163,7 @@ def _find_owner(asker: Sender, address: str, peer: Sender | None) -> str | None:
     owner = find_declaring_end(asker, address)
     if peer is None:
         return owner
-    if (peer.topology.name, peer.network) != (asker.topology.name, asker.network):
+    if not peer.shares_network(asker):
         is_managed = asker.end not in controlled_ends(asker.topology)
         return None if is_managed and address in peer.addresses(6 if ":" in address else 4) else owner
     if owner in ("", peer.end) or peer.end in possible_holders(asker.topology, asker.network, address):

@@ -66,7 +66,7 @@ def find_obstacle(
             reason = f"an earlier connection takes the packet to {target} with its port unchanged, {because}"
             return Obstacle("unknown", reason)
     # The trace does not know the version of Open vSwitch on other hosts.
-    if is_sctp and new and _changes_port(new) and SCTP_PORTS.applies(datapath):
+    if is_sctp and new and new.changes_port and SCTP_PORTS.applies(datapath):
         return Obstacle("unknown", f"the port forward may leave the port unchanged, {because}")
     return None
 
@@ -75,10 +75,4 @@ def _overrides_flows(entry: _Entry, new: Translation | None, wanted: tuple[str, 
     """Check whether an entry sends the packet to another address or port than the flows would."""
     if new is None:
         return True
-    return new.side == "dst" and (entry.after != wanted or _changes_port(new))
-
-
-def _changes_port(translation: Translation) -> bool:
-    _, old_port = translation.before
-    _, new_port = translation.after
-    return old_port != new_port
+    return new.side == "dst" and (entry.after != wanted or new.changes_port)

@@ -136,11 +136,11 @@ def _has_changed_network(walk: Walk, source: Sender) -> bool:
     """Check whether NAT or a trunk has led the packet into the destination's network."""
     if any(translation.side == "dst" for translation in walk.translations):
         return True
-    is_routed_in = not source.is_endpoint and any(step.table == ROUTE.id for step in walk.steps)
+    is_routed_in = not source.is_endpoint and walk.passes(ROUTE)
     if source.network and not walk.translations and not is_routed_in:
         return False
     # Only a packet that is about to be delivered to an endpoint passes the table of inbound ACLs.
-    return any(step.table == ACL_TO.id for step in walk.steps)
+    return walk.passes(ACL_TO)
 
 
 def _judge_missing_route(sent: Sending) -> Decision:

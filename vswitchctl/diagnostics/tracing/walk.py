@@ -11,6 +11,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.tracing.portless_nat import Obstacle
 from vswitchctl.diagnostics.tracing.translations import Translation
 from vswitchctl.pipeline.registers import Bits
+from vswitchctl.pipeline.tables import Table
 from vswitchctl.pipeline.trace_text import Output, TraceStep
 from vswitchctl.runtime.app_record import PacketIn
 
@@ -167,6 +168,10 @@ class Walk:
             steps.append(step)
             step = self.before[step]
         return steps[::-1]
+
+    def passes(self, table: Table) -> bool:
+        """Check whether any copy of the packet passes a table."""
+        return any(step.table == table.id for step in self.steps)
 
     def arrive(self, end: str, exit_: Egress, fields: dict[str, str]) -> None:
         """Record that the packet was delivered. `end` is the name of the receiver."""

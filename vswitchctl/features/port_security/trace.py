@@ -87,7 +87,7 @@ def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str 
         reason = f"may not send from IP address {fields[field]}"
     version = 6 if ":" in fields[field] else 4
     allowed = _allowed_addresses(source, version, fields)
-    interface = source.topology.interface(source.end) if source.is_endpoint else None
+    interface = source.interface
     if interface is not None and not interface.ip:
         return _with_alternatives(reason, [*allowed, f"a free address of network {interface.network}"])
     if source.is_endpoint and not allowed:
@@ -96,7 +96,7 @@ def _wrong_address(field: str, fields: Headers, source: Sender, claimed_in: str 
 
 
 def _allowed_macs(source: Sender) -> list[str]:
-    interface = source.topology.interface(source.end) if source.is_endpoint else None
+    interface = source.interface
     if interface is None:
         return []
     return list(dict.fromkeys([source.mac, *(pair.mac for pair in interface.allowed if pair.mac)]))
@@ -104,7 +104,7 @@ def _allowed_macs(source: Sender) -> list[str]:
 
 def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[str]:
     """Return the addresses that the interface may use together with the packet's source MAC address."""
-    interface = source.topology.interface(source.end) if source.is_endpoint else None
+    interface = source.interface
     if interface is None:
         return []
     pairs = [(source.mac, None), *((pair.mac or source.mac, pair.ip) for pair in interface.allowed)]

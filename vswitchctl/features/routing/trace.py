@@ -130,21 +130,20 @@ def _explain_lookup_drop(context: Context, number: int, router: str, address: st
 
 def _destination_at(context: Context, number: int) -> str:
     """Return the packet's destination address at a trace step, after any earlier NAT."""
-    fields = context.packet.fields
     steps = context.walk.way_to(number)
     for nat in reversed(context.walk.translations):
         if nat.side == "dst" and nat.step in steps:
             translated_address, _ = nat.after
             return translated_address
-    return fields.get("nw_dst") or fields.get("ipv6_dst", "")
+    _, address = context.packet.addresses
+    return address
 
 
 def _explain_unrouted(drop: Drop) -> Decision:
     source = drop.source
-    fields = drop.packet.fields
     name = router_of(source.topology).get(source.network, "")
     router = drop.origins.rule_words(Owner(source.topology.name, Section.ROUTERS.id(name)), 0)
-    address = fields.get("nw_dst") or fields.get("ipv6_dst", "")
+    _, address = drop.packet.addresses
     return drop.with_reason(f"{router} does not forward packets to address {address}")
 
 
@@ -157,7 +156,6 @@ def _explain_unresolved(drop: Drop) -> Decision:
     origins = drop.origins
     walk = drop.walk
     last = drop.last
-    packet = drop.packet
     owners = [
         origins.owner(walk.steps[number])
         for number in walk.way_to(last)
@@ -165,7 +163,7 @@ def _explain_unresolved(drop: Drop) -> Decision:
     ]
     # Only the flow of a static route has a rule number.
     routes = [(owner, rule) for owner, rule in filter(None, owners) if rule]
-    address = packet.fields.get("nw_dst") or packet.fields.get("ipv6_dst", "")
+    _, address = drop.packet.addresses
     target = f"the next hop of {origins.rule_words(*routes[0])}" if routes else address
     return drop.with_reason(
         f"no interface has announced {target} by ARP or neighbour discovery; the gateway will try to "

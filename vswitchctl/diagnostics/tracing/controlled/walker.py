@@ -199,7 +199,7 @@ class ControllerWalker(Walker):
         """Return the header for which an endpoint discards a frame, or ''."""
         mac = fields["dl_dst"]
         # Linux takes no TCP from a multicast frame (tcp_v4_rcv in net/ipv4/tcp_ipv4.c).
-        is_for_all = int(mac[:2], 16) & 1 and "tcp_dst" not in fields
+        is_for_all = Packet(fields).is_for_group and "tcp_dst" not in fields
         if not is_for_all and mac != self._topology.endpoint_mac(end):
             return f"the destination MAC address {mac}"
         if fields.get("dl_vlan", "0") != "0" and "dl_vlan" not in self._packet.fields:

@@ -51,9 +51,7 @@ def _describe_headers(packet: Packet) -> str:
 
 def _describe_ip(packet: Packet) -> str:
     fields = packet.fields
-    prefix = "nw" if packet.ip_version == 4 else "ipv6"
-    sender = fields.get(f"{prefix}_src")
-    receiver = fields.get(f"{prefix}_dst")
+    sender, receiver = packet.addresses
     if "nw_proto" in fields:
         return f"a packet of IP protocol {fields['nw_proto']} from address {sender} to address {receiver}"
     return f"an IP packet from address {sender} to address {receiver}"
