@@ -23,13 +23,14 @@ def conclude(hosts: Hosts, transcript: Transcript, resolved: str = "") -> TraceV
     replies = [reports[leg] for leg in transcript.replies]
     obstacle = reports[loss] if loss is not None and loss.sent.title else None
     is_unknown = loss is not None and loss.verdict == "unknown"
-    conditions = without_duplicates(_list_conditions(transcript, told))
+    caveats = hosts.names.caveats.get(transcript.source.topology.name, ())
+    conditions = without_duplicates((*caveats, *_list_conditions(transcript, told)))
 
     sentence = _describe_exchange(transcript, requests, replies) if requests else ""
     if obstacle is not None:
         sentence = _describe_obstacle(obstacle, [*requests, *replies], sentence)
     # An unknown result needs no condition, except for those that put the traced topology itself in doubt.
-    stated = hosts.names.caveats.get(transcript.source.topology.name, ()) if is_unknown else conditions
+    stated = caveats if is_unknown else conditions
     if stated:
         sentence = f"if {' and '.join(stated)}: {sentence}"
     is_unobserved = loss is not None and reports[loss].way.unobserved

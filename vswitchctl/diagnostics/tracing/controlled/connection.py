@@ -59,15 +59,6 @@ def with_controlled_details(packet: Packet, request: TraceRequest, headers: Head
 def trace_for_controllers(
     hosts: Hosts, neighbours: Neighbours, exchange: TraceExchange, request: TraceRequest, headers: Headers
 ) -> Transcript:
-    """Trace a connection, and leave the result open if its topology is not the whole truth."""
-    transcript = _trace_all_packets(hosts, neighbours, exchange, request, headers)
-    conditions = hosts.names.caveats.get(transcript.source.topology.name, ())
-    return replace(transcript, conditions=(*conditions, *transcript.conditions))
-
-
-def _trace_all_packets(
-    hosts: Hosts, neighbours: Neighbours, exchange: TraceExchange, request: TraceRequest, headers: Headers
-) -> Transcript:
     """Trace a connection, and all further packets that an app or its flows could treat differently."""
     transcript = exchange(request, headers)
     if not any(leg.walk.controlled for leg in transcript.legs):
