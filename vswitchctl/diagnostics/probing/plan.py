@@ -64,9 +64,7 @@ def check_request(request: TraceRequest) -> None:
     if request.protocol not in ("tcp", "icmp") or request.port == 0 or request.size > MAX_SIZE:
         message = f"a probe can only be a TCP SYN to a port above 0, or a ping of at most {MAX_SIZE} bytes"
         raise UserError(message, "use --tcp PORT or --icmp, or leave out --send")
-    has_state = request.established or request.ct_state or request.connection
-    has_port = request.source_port != TraceRequest.model_fields["source_port"].default
-    if has_state or has_port or parse_headers(request.packet).keys() - _ADDRESS_FIELDS:
+    if request.has_state or request.has_source_port or parse_headers(request.packet).keys() - _ADDRESS_FIELDS:
         raise UserError(
             "a probe is the ordinary first packet of a new connection, so that it cannot disturb an open one",
             "leave out --source-port and the connection's state, and set only IP addresses with --packet",

@@ -216,7 +216,7 @@ def _check_ports(request: TraceRequest, packet: Packet) -> None:
             f"port {request.port} needs a protocol that has ports",
             "set the field 'protocol' to tcp, udp or sctp",
         )
-    if request.source_port != TraceRequest.model_fields["source_port"].default:
+    if request.has_source_port:
         raise UserError(
             f"source port {request.source_port} needs a protocol that has ports",
             "choose TCP, UDP or SCTP and a destination port, for example: --tcp 80",

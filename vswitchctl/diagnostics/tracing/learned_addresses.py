@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.flows.packet_fields import Headers, protocol_word
 from vswitchctl.diagnostics.flows.vm_addresses import find_vm_addresses
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.hosts import Hosts
-from vswitchctl.diagnostics.tracing.packet import address_of
+from vswitchctl.diagnostics.tracing.packet import address_of, infer_ip_version
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
@@ -35,7 +35,8 @@ def with_learned_addresses(
     own.sort(key=lambda text: source.end in possible_holders(source.topology, source.network, text))
     given = address_of(request.to)
     peers = [given] if given else _list_addresses(to, hosts, local)
-    for version in _list_versions(request, headers):
+    chosen = infer_ip_version(request, headers)
+    for version in [chosen] if chosen else _FIELDS:
         source_field, destination_field = _FIELDS[version]
         sender = headers.get(source_field) or _first_of(own, version)
         receiver = headers.get(destination_field) or _first_of(peers, version)
@@ -46,15 +47,6 @@ def with_learned_addresses(
                 learned[destination_field] = receiver
             return learned | headers
     return headers
-
-
-def _list_versions(request: TraceRequest, headers: Headers) -> list[int]:
-    if request.version:
-        return [request.version]
-    word = protocol_word(headers)
-    if word:
-        return [6 if word.endswith("6") else 4]
-    return [version for version, names in _FIELDS.items() if headers.keys() & set(names)] or list(_FIELDS)
 
 
 def _first_of(addresses: Iterable[str], version: int) -> str:

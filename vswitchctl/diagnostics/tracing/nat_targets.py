@@ -62,7 +62,7 @@ def compare_other_targets(
 
     `trace` repeats the trace with other headers.
     """
-    if request.established or request.ct_state or request.connection:
+    if request.has_state:
         return
     protocol, _ = protocol_and_port(request, headers)
     works = traced.loss is None

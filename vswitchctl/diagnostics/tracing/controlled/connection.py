@@ -47,10 +47,9 @@ def may_meet_controller(hosts: Hosts, source: Sender, to: Sender | None) -> bool
 
 def with_controlled_details(packet: Packet, request: TraceRequest, headers: Headers) -> Packet:
     """Add the TCP flags, and name the fields to which a real sender gives random values."""
-    is_new = not (request.established or request.ct_state or request.connection)
-    flags = {"tcp_flags": hex(SYN if is_new else ACK)} if "tcp_dst" in packet.fields else {}
+    flags = {"tcp_flags": hex(ACK if request.has_state else SYN)} if "tcp_dst" in packet.fields else {}
     assumed = {"ipv6_label"} if packet.ip_version == 6 else set()
-    if request.source_port == TraceRequest.model_fields["source_port"].default:
+    if not request.has_source_port:
         assumed |= packet.fields.keys() & {f"{protocol}_src" for protocol in PROTOCOLS_WITH_PORTS}
     fields = packet.fields | without_keys(flags, packet.fields)
     return replace(packet, fields=fields, assumed=frozenset(assumed - headers.keys()))
