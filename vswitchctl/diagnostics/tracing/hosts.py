@@ -18,7 +18,7 @@ from vswitchctl.diagnostics.flows.app_lines import normal_match
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.controlled.apps import Apps
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, not_connected
-from vswitchctl.diagnostics.tracing.site_faults import SiteFaults
+from vswitchctl.diagnostics.tracing.site_faults import HostFaults, SiteFaults
 from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.links import link_id, link_name
@@ -209,6 +209,13 @@ class Hosts:
     def host_of(self, bridge: str) -> str:
         """Return the remote host that has the bridge, or '' if the bridge is local."""
         return self._remote_host_by_bridge.get(bridge, "")
+
+    def host_name(self, bridge: str) -> str:
+        """Return the host that has the bridge, even if it is the local one."""
+        return self.host_of(bridge) or self.names.host
+
+    def faults_at(self, bridge: str) -> HostFaults:
+        return self.faults.of(self.host_name(bridge))
 
     def ask(self, host: str, commands: Sequence[tuple[str, ...]]) -> list[str | UserError]:
         """Run ovs-appctl commands on another host, and return the output or the error of each command.

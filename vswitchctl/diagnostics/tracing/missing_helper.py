@@ -21,7 +21,7 @@ def describe_missing_helper(hosts: Hosts, packet: Packet, walk: Walk) -> dict[st
     if not bridge:
         return {}
     name = helpers[0].name.upper()
-    host = hosts.host_of(bridge) or hosts.names.host
+    host = hosts.host_name(bridge)
     note = (
         f"host {host} does not use the {name} helper, so its NAT and ACLs do not let the data transfer "
         f"follow this connection. To turn the helper on there, {describe_choice('on')}"

@@ -59,7 +59,7 @@ def _nat_stage(context: Context, translation: Translation) -> Stage:
         reason = f"because {router} applies source NAT to the packet"
     text = f"{translation.text}, {reason}{context.line(cause)}"
     bridge = context.walk.steps[translation.step].bridge
-    faults = context.hosts.faults.of(context.host(bridge))
+    faults = context.hosts.faults_at(bridge)
     if cause and translation.side == "dst":
         failed_targets = [block.blockage.target for block in faults.failed_targets(*cause)]
         if failed_targets:

@@ -102,7 +102,7 @@ def judge_stops(
 def _describe_controller(hosts: Hosts, walk: Walk, stop: Stop) -> str:
     """Continue a sentence that ends with the controller."""
     bridge = walk.steps[stop.step].bridge
-    for fault in hosts.faults.of(hosts.host_of(bridge) or hosts.names.host).all:
+    for fault in hosts.faults_at(bridge).all:
         if fault.condition == NO_CONTROLLER and fault.name == bridge:
             return f", but {fault.reason}. {fault.remedy}"
     troubles = "".join(f"; {trouble}" for trouble in _list_troubles(hosts, bridge))

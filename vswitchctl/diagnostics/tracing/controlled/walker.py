@@ -33,9 +33,6 @@ from vswitchctl.pipeline.trace_text import Output, TraceStep, flow_text
 from vswitchctl.runtime.app_record import Message
 from vswitchctl.runtime.differences import only_keys, without_keys
 
-_HASHED = 1 << 16
-"""A select group takes the hash 0 for a packet that has none yet."""
-
 _LOCAL = 0xFFFE
 """A flood includes the bridge's own port (OFPP_LOCAL), which leads to no endpoint."""
 
@@ -152,10 +149,9 @@ class ControllerWalker(Walker):
         if not bridge or sent is None:
             return False
         flow = flow_text(sent | {"in_port": out.in_port})
-        packet_hash = _HASHED | self._hashes.get(bridge, 0)
         try:
             text = self._appctl(
-                bridge, "ofproto/trace-packet-out", bridge, f"{flow},dp_hash={packet_hash:#x}", out.actions
+                bridge, "ofproto/trace-packet-out", bridge, self._with_hash(flow, bridge), out.actions
             )
         except UserError:  # The actions have no text that Open vSwitch reads.
             return False
