@@ -14,6 +14,7 @@ from tests.support.installed.sockets import accept, connect, listen, open_socket
 from tests.support.traffic.frames import socket_in
 from tests.support.traffic.pings import until_addressed
 from tests.support.waiting import until
+from vswitchctl.client import Client
 from vswitchctl.runtime.time_scale import scaled
 
 pytestmark = pytest.mark.both_datapaths
@@ -155,6 +156,17 @@ def test_what_the_host_masquerades_enters_only_on_request_or_after_an_upgrade(st
         assert "count as that host" in " ".join(stack.cli("status", code=1).split())
         plan = apply(TOPOLOGY, "plan")
         assert "can no longer use these host ports: host" in " ".join((plan.stdout + plan.stderr).split())
+
+
+def test_apply_returns_only_when_forwarded_packets_are_admitted(stack, apply, tmp_path):
+    """The client returns sooner than the command, whose exit would hide a late removal of the rules."""
+    file = tmp_path / "admitting.yaml"
+    file.write_text(TOPOLOGY.replace("host-port,", "host-port, admit_forwarded: true,"))
+    assert apply(TOPOLOGY).returncode == 0
+    assert "vswitchctl-host-ports" in run("nft", "list", "tables")
+    with Client(socket=stack.run_dir / "api.sock") as client:
+        client.apply(file)
+        assert "vswitchctl-host-ports" not in run("nft", "list", "tables")
 
 
 def test_an_open_acl_exposes_no_other_address_of_the_host(apply):

@@ -26,7 +26,11 @@ def _rules(devices: Iterable[str]) -> str:
 
 
 class ForwardedPackets(HostSetting[str, bool]):
-    """Drops what the host would forward into a host port. Each device is an item."""
+    """Drops what the host would forward into a host port.
+
+    Each device is an item, whose value says whether it is closed. An open one is an item too, so that `apply`
+    waits until its rule is gone.
+    """
 
     name = "the rules that keep forwarded packets out of the host ports"
     check_interval = 10.0  # Another program may change the table, although the held copy then still applies.
@@ -44,9 +48,10 @@ class ForwardedPackets(HostSetting[str, bool]):
             topology = stored.topology
             for name, node in nodes_of_type(topology, HostPort).items():
                 is_local = is_here(placement(topology).get(name, ""), inputs.host, stored.home)
-                if is_local and not node.admit_forwarded:
+                if is_local:
                     for device in node.interfaces:
-                        wanted[device] = Wanted(True, Owner(topology.name, interface_id(name, device)))
+                        owner = Owner(topology.name, interface_id(name, device))
+                        wanted[device] = Wanted(not node.admit_forwarded, owner)
         return wanted
 
     def apply(self, difference: Mapping[str, bool | None], inputs: SettingInputs) -> dict[str, Problem]:
