@@ -112,7 +112,7 @@ def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
         lab.connect_router()
         lab.wait_for_active("hv3")
         assert hosts_with_the_previous_release(lab) == list(HOSTS)
-        with lab.old_download():
+        with lab.old_download("guest"), lab.old_download("public"):
             for number, host in enumerate(order, 1):
                 with lab.downloads("guest"), lab.downloads("public"):
                     lab.run(host, "vswitchctl", "restart")

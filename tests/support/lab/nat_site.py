@@ -162,9 +162,9 @@ class NatSite(Lab):
             self.site.run("nft", f"delete table bridge {table}")
 
     @contextmanager
-    def old_download(self) -> Iterator[None]:
+    def old_download(self, node: str = "guest") -> Iterator[None]:
         """Open one connection before the block, and check afterwards that the server reaches the client."""
-        guest = self.machine(SECOND).path("/run/netns/guest")
+        guest = self.machine(SECOND).path(f"/run/netns/{node}")
         with (
             listen(self.site.namespace("router"), SERVER, 0) as server,
             connect(guest, *server.getsockname(), scaled(10)) as client,
