@@ -6,8 +6,10 @@ from functools import cached_property
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
+from vswitchctl.cli.common.output import warning_line
 from vswitchctl.cli.common.topology_argument import topology_name
 from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
+from vswitchctl.errors import NotFound
 from vswitchctl.model.views.object_health import SiteHealth
 
 if TYPE_CHECKING:
@@ -68,12 +70,20 @@ class Site:
 
     @cached_property
     def health(self) -> HealthIndex:
-        return HealthIndex(self.client.one("GET", "/health:objects", SiteHealth))
+        return self._read_health()
 
     @cached_property
     def host_health(self) -> HealthIndex:
         """Return the health of the hosts, without probing their VMs, VLANs and next hops."""
-        return HealthIndex(self.client.one("GET", "/health:objects", SiteHealth, kind=HOST_HEALTH_KINDS))
+        return self._read_health(kind=HOST_HEALTH_KINDS)
+
+    def _read_health(self, **query: Any) -> HealthIndex:
+        try:
+            site = self.client.one("GET", "/health:objects", SiteHealth, **query)
+        except NotFound:  # Allowance for 0.13.0: its daemon lacks the route.
+            warning_line("the health is not shown, because that daemon runs an earlier release")
+            site = SiteHealth(objects=(), reports=(), problems=())
+        return HealthIndex(site)
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
         """Fetch the objects at an API path such as '/networks' from the daemon, and cache them.
