@@ -44,7 +44,9 @@ _SIDE_TABLES = frozenset({PUNT.id, AUDIT_KEY.id, AUDIT_LEARNING.id, AUDIT_RECORD
 """These tables only report or record a packet, so they are not part of the packet's path."""
 
 _MATCHED_FLOW = r"(?:(?P<match>.*), )?priority (?P<priority>\d+)(?:, cookie (?P<cookie>0x[0-9a-f]+))?"
-RULE = re.compile(rf"^ *(?P<table>\d+)\. (?:(?P<miss>No match)[.,]|{_MATCHED_FLOW})")
+# Behind a patch port, a miss shows as Open vSwitch's internal flow (add_internal_flows in ofproto-dpif.c).
+_MISS = r"No match[.,]|reg0=0x2, priority 0$"
+RULE = re.compile(rf"^ *(?P<table>\d+)\. (?:(?P<miss>{_MISS})|{_MATCHED_FLOW})")
 """A pattern for a table lookup, such as ' 0. in_port=1, priority 100, cookie 0x76...' or '10. No match.'."""
 _BRIDGE = re.compile(r'^(?P<indent> *)bridge\("(?P<name>[^"]+)"\)$')
 _OUTPUT = re.compile(r"(?:-> output port is |output:)(\d+)$")
