@@ -30,7 +30,7 @@ def find_unusable_addresses(
         of_host = [ip_interface(text) for text in host_addresses.get(libvirt_name(name, network), ())]
         holder = holders.get((name, address))
         if holder is not None and holder.domain_name != split_entry(entry)[0]:
-            remedy = "choose another address, or first give that VM another one and renew its lease"
+            remedy = "choose another address, or first renumber that VM and renew its lease"
             yield Issue(path, f"libvirt has given {address} to VM '{holder.name}'", remedy)
         elif any(own.ip == ip_address(address) for own in of_host):
             yield Issue(path, f"{address} is the address of the host", "choose another address")
