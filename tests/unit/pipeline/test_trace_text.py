@@ -63,7 +63,10 @@ def test_a_flood_over_a_patch_port_belongs_to_the_bridges_it_passes() -> None:
         ("br-b", 5, 1),
     ]
     missed = [step for step in traced.steps if step.priority is None]
-    assert [(step.bridge, step.table, step.actions) for step in missed] == [("br-b", 81, ("drop",))]
+    assert [(step.bridge, step.table, step.actions) for step in missed] == [
+        ("br-b", 81, ("drop",)),
+        ("br-c", 81, ("drop",)),
+    ]
     flood = next(step for step in traced.steps if (step.bridge, step.table) == ("br-b", 82))
     assert flood.actions == tuple(
         part for port in (1, 3, 4, 5) for part in (f"load:{port:#x}->reg1[]", "resubmit(,120)")
