@@ -155,3 +155,7 @@ def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
     assert [entry["table"]["name"] for entry in list_ruleset() if "table" in entry] == ["filter"]
     assert list(map(str, find_dropping_chains("forward").by_default)) == ["inet filter forward"]
     assert find_transit_chains().routed == ["inet filter forward"]
+    run("iptables", "-t", "nat", "-A", "PREROUTING", "-j", "DNAT", "--to", "192.0.2.1")
+    chains = find_transit_chains()
+    run("nft", "delete", "table", "ip", "nat")
+    assert chains.routed == ["inet filter forward"] and chains.translates

@@ -386,6 +386,7 @@ def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
     [
         ("PREROUTING ! -i docker0 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", True),
         (f"PREROUTING -d {HOST4} -p tcp --dport 8000:8100 -j REDIRECT", True),
+        ("PREROUTING -p tcp -m multiport --dports 81,8070:8090 -j DNAT --to 172.17.0.2:80", True),
         ("PREROUTING -d 127.0.0.1 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", False),
         ("PREROUTING -i wg0 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80", False),
         ("PREROUTING -p tcp --dport 7 -j DNAT --to 172.17.0.2:80", False),

@@ -222,6 +222,68 @@ def test_a_later_vm_joins_and_the_commands_work_for_it(host, stack):
     assert host.master(host.tap("late", MACS["late"])) == "virbr0"
 
 
+def test_declaring_an_adopted_nic_changes_only_its_settings(host, stack):
+    start_default(host, DEFAULT)
+    reaches(boot(host, "web"), GATEWAY)
+    adopt(host, "default")
+    joined = (host.directory / "adopted.yaml").read_text() + "qos: {slow: {max_rate: {in: 50mbit}}}\n"
+    file = host.directory / "changed.yaml"
+    leased = f"{ADDRESSES['web']}/24"
+    for ip, source in (("", "lease"), (f", ip: {leased}", "topology")):
+        nic = f"'{MACS['web']}': {{network: default, acls: vms, port_security: false, qos: slow{ip}}}"
+        node = f"  web: {{kind: vm, domain: web, bridge: ovs-default, interfaces: {{{nic}}}}}\n"
+        for text, expected in (
+            (joined.replace("\nnodes:\n", f"\nnodes:\n{node}"), source),
+            (joined, "lease"),
+        ):
+            file.write_text(text)
+            said = stack.cli("apply", str(file), "--yes")
+            assert not re.search("cut|renumbers|back to", said), said
+            assert "the same traffic is allowed as before" in said, said
+            assert addresses_of(stack, "web") == ([leased], expected)
+            assert is_open(host, ADDRESSES["web"])
+            refusal = stack.call("acl", "add", "vms", "--from", "default/web", "--dry-run").stderr
+            assert "did you mean" not in refusal
+
+
+def test_a_guest_that_leaves_its_lease_is_reported_and_can_keep_its_address(host, stack):
+    start_default(host, DEFAULT)
+    guest = boot(host, "db")
+    reaches(guest, GATEWAY)
+    adopt(host, "default")
+    publish(host, stack, "default/db:7")
+
+    def configure(address):
+        guest.run(f"killall udhcpc; ip address flush eth0; ip address add {address}/24 dev eth0")
+        guest.run(f"ip route add default via {GATEWAY}")
+
+    configure("192.168.122.9")
+    remedy = "vm address default default/db 192.168.122.9"
+    until(lambda: remedy in stack.call("status").stdout, "status notices the guest's address")
+    stack.cli(*remedy.split(), "--yes")
+    until(lambda: is_open(host, HOST, 7007), "the forward leads to the fixed address")
+    until(lambda: not stack.get("/status")["problems"], "the VM is healthy")
+
+    stack.cli("vm", "address", "default", "default/db", "192.168.122.8", "--yes")
+    configure("192.168.122.8")
+    until(lambda: is_open(host, HOST, 7007), "the forward follows a guest that changes later")
+
+
+def test_a_stopped_network_with_a_forward_is_no_failure(host, stack):
+    start_default(host, DEFAULT)
+    reaches(boot(host, "web"), GATEWAY)
+    adopt(host, "default")
+    publish(host, stack, "default/web:7")
+    host.virsh("net-destroy", "default")
+    until(lambda: "virbr0" not in stack.cli("show", "nodes"), "the daemon has dropped the link")
+    until(lambda: "1 of 1 in sync" in stack.call("status").stdout, "the topology is in sync")
+    said = stack.call("status").stdout
+    assert not re.search("nft|unprotected|neither a lease", said), said
+    assert "virsh net-start default" in said
+    host.virsh("net-start", "default")
+    until(lambda: is_open(host, HOST, 7007), "the forward works again")
+
+
 def test_the_plan_of_a_forward_prints_the_rule_that_the_firewall_needs(host, stack):
     start_default(host, DEFAULT)
     host.run("iptables", "-P", "FORWARD", "DROP")

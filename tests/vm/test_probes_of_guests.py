@@ -162,3 +162,6 @@ def test_adopted_guests(host, stack):
     for to in ("db", "host"):
         assert "3 pings, 0 lost" in stack.cli("ping", "web", to)
     assert "4 probes: 4 answered" in stack.cli("verify", "--probe", "--vms")
+    stack.cli("acl", "add", "vms", "--from", "default/db", "--action", "deny", "--yes")
+    said = stack.cli("verify", "--probe", "--vms", "--from", "db")
+    assert "0 probes" in said and "No probe was sent from or to db, because" in said, said

@@ -166,8 +166,10 @@ def _add_probe_results(
         view = view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})
         if not vms:
             return view
-        cases = list_cases(view, sources, targets, {one.name for one in interfaces if one.kind == "vm"})
-        return add_vm_probes(lambda: context.client(ctx), view, list(cases), probe)
+        all_vms = {one.name for one in interfaces if one.kind == "vm"}
+        cases = list(list_cases(view, sources, targets, all_vms))
+        selected_vms = all_vms & (targets if request.to else sources)
+        return add_vm_probes(lambda: context.client(ctx), view, cases, selected_vms, probe)
 
 
 def _select(interfaces: Sequence[InterfaceView], text: str | None) -> set[str]:

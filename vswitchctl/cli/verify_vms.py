@@ -14,6 +14,7 @@ from vswitchctl.model.ip_protocols import ICMP, ICMPV6, TCP
 from vswitchctl.model.views.probe import ProbeResult
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.model.views.verify import CellView, DifferenceView, ProbeView, VerifyView
+from vswitchctl.topology.similar_names import list_some
 
 MAX_PROBES: Final = 256
 Case = tuple[str, str, CellView, int]
@@ -32,9 +33,9 @@ def list_cases(
 
 
 def add_vm_probes(
-    connect: Callable[[], Client], view: VerifyView, cases: list[Case], done: ProbeView
+    connect: Callable[[], Client], view: VerifyView, cases: list[Case], vms: set[str], done: ProbeView
 ) -> VerifyView:
-    """Count a refusal as an answer, because it proves the way in both directions."""
+    """Probe the cases, and name the selected `vms` without one. A refusal proves both ways, so it counts."""
 
     def send(case: Case) -> ProbeResult | None:
         kind = view.traffic[case[3]]
@@ -51,6 +52,12 @@ def add_vm_probes(
     notes = []
     if len(cases) > MAX_PROBES:
         notes.append(f"Only {MAX_PROBES} of {len(cases)} packets of VMs were probed.")
+    unprobed = sorted(vms - {end for case in cases for end in case[:2]})
+    if unprobed:
+        notes.append(
+            f"No probe was sent from or to {list_some(unprobed)}, because probes cover only the allowed ICMP "
+            "and TCP between addresses that the topology knows. For other packets, use 'trace --send'."
+        )
     differences, answered = [], 0
     with ThreadPoolExecutor(8) as threads:
         for (source, to, cell, index), result in zip(chosen, threads.map(send, chosen), strict=True):

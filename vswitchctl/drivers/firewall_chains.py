@@ -112,18 +112,18 @@ def _find_drops(
         return known[chain]
     drops = known.setdefault(chain, set())
     for statements in rules[chain]:
-        is_for_all = not any(name_extension(one, "match") or "match" in one for one in statements)
+        is_for_all = not any(_extension(one, "match") or "match" in one for one in statements)
         for statement in statements:
             jump = statement.get("jump") or statement.get("goto")
             if jump:
                 behind = _find_drops(chain._replace(name=jump["target"]), rules, known)
                 drops.update(is_for_all and one for one in behind)
-            elif statement.keys() & {"drop", "reject"} or name_extension(statement, "target") == "REJECT":
+            elif statement.keys() & {"drop", "reject"} or _extension(statement, "target") == "REJECT":
                 drops.add(is_for_all)
     return drops
 
 
-def name_extension(statement: dict[str, Any], kind: str) -> str:
+def _extension(statement: dict[str, Any], kind: str) -> str:
     """Return the name of a match or a target of iptables, or '' for any other statement."""
     extension = statement.get("xt") or {}
     return str(extension.get("name")) if extension.get("type") == kind else ""

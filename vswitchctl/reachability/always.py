@@ -343,7 +343,8 @@ def _broken(
         causes += [drop.describe(example.receiver) for drop in find_drops(trip.at_receiver, packets.services)]
         if causes:
             cause = causes[0]
-        remedy = "allow the connection in the ACLs, or change the assertion" + stand_in_remedy(example)
+        advice = stand_in_remedy(site.topology, example)
+        remedy = f"allow the connection in the ACLs, or change the assertion{advice}"
     return Outcome(
         "broken",
         f"{example.sender.name} cannot reach {example.receiver.name} with {example.text}",

@@ -185,7 +185,7 @@ def _passing(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[O
         pair = find_pair(sending, receiving)
         if pair is not None:
             rules = passage.find_rules(Ranges.one(choose_service(part.services)))
-            yield _broken(_example(site, pair, part), way, [rule_cause(rule) for rule in rules])
+            yield _broken(site, _example(site, pair, part), way, [rule_cause(rule) for rule in rules])
 
 
 def _members_using(party: Party, addresses: Ranges) -> Iterator[Station]:
@@ -223,7 +223,12 @@ def _example(site: Site, pair: tuple[Station, Station], way: Way) -> Example:
     )
 
 
-def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
+def _is_behind_libvirt(site: Site, station: Station) -> bool:
+    network = site.topology.networks.get(station.port.network)
+    return station.port.is_uplink and network is not None and network.is_libvirts
+
+
+def _broken(site: Site, example: Example, way: Way, rules: list[Cause]) -> Outcome:
     """Explain why the example packet arrives. `rules` has the rules that allow it."""
     sender = example.sender
     receiver = example.receiver
@@ -241,7 +246,9 @@ def _broken(example: Example, way: Way, rules: list[Cause]) -> Outcome:
         causes.append(Cause(f"router '{split_entity(way.entity).parent}' forwards it", way.entity))
     if example.is_relayed:
         causes.append(Cause("an exit host or a router outside the topology can send it back in"))
+    if any(_is_behind_libvirt(site, station) for station in (sender, receiver)):
+        causes.append(Cause("libvirt's firewall does not count, as other rules of the host may come first"))
     summary = f"{sender.name} reaches {receiver.name} with {example.text}"
-    advice = stand_in_remedy(example) if rules else ""
+    advice = stand_in_remedy(site.topology, example) if rules else ""
     remedy = f"block the packet with an ACL, or change the assertion{advice}"
     return Outcome("broken", summary, tuple(causes), remedy, example)

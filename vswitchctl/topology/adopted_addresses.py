@@ -34,6 +34,10 @@ def find_unusable_addresses(
             yield Issue(path, f"libvirt has given {address} to VM '{holder.name}'", remedy)
         elif any(own.ip == ip_address(address) for own in of_host):
             yield Issue(path, f"{address} is the address of the host", "choose another address")
+        elif any(ip_address(address) in (own.network[0], own.network[-1]) for own in of_host):
+            yield Issue(
+                path, f"{address} is the first or last address of its subnet", "choose another address"
+            )
         elif of_host and not any(ip_address(address) in own.network for own in of_host):
             subnets = ", ".join(str(own.network) for own in of_host)
             yield Issue(path, f"{address} is not in libvirt's network", f"choose an address in {subnets}")

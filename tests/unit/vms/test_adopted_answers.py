@@ -93,7 +93,7 @@ def test_a_forward_changes_no_other_traffic(forward):
 
 
 def test_a_stopped_network_causes_no_advice_about_its_vms():
-    stored = with_web(FORWARDING, ip="", network=replace(DEFAULT, active=False, bridge="", addresses=()))
+    stored = with_web(FORWARDING, ip="", network=replace(DEFAULT, active=False, bridge=""))
     assert not [
         fault for fault in check_adopted(SimpleNamespace(topologies=[stored])) if "lease" in fault.reason
     ]
@@ -136,7 +136,13 @@ def with_address(address):
 
 @pytest.mark.parametrize(
     ("address", "words"),
-    [("192.168.122.10", "to VM 'web'"), ("192.168.122.1", "of the host"), ("10.0.0.1", "not in libvirt's")],
+    [
+        ("192.168.122.10", "to VM 'web'"),
+        ("192.168.122.1", "of the host"),
+        ("10.0.0.1", "not in libvirt's"),
+        ("192.168.122.0", "first or last"),
+        ("192.168.122.255", "first or last"),
+    ],
 )
 def test_a_fixed_address_must_be_free_in_libvirts_subnet(address, words):
     nics = {"default": with_web(PLAIN).joined_nics}
@@ -162,3 +168,20 @@ def test_the_outside_hides_no_rule_for_libvirts_subnet(peer, is_hidden):
     indent = re.search(r"(?m)^ *(?=- \{direction: out)", PLAIN)[0]
     text = PLAIN.replace("out, action: allow}", rules.replace("{indent}", indent)).replace(", to: any", "")
     assert bool(list(hidden_rules(stored(text).topology, [("vms",)]))) == is_hidden
+
+
+@pytest.mark.parametrize(
+    "ends", ["from: outside, to: {network: default}", "from: {network: default}, to: outside"]
+)
+def test_never_gives_a_plausible_packet_and_says_why_libvirts_firewall_does_not_count(ends):
+    text = PLAIN.replace("in, action: allow", "in, action: allow, protocol: tcp")
+    stored = with_web(f"{text}expect: {{never: [{{{ends}, protocol: tcp, ports: 22}}]}}")
+    (issue,) = assertion_issues(stored.declared, {}, stored, bool, is_valid=True, adopted=stored.adopted)
+    assert "203.0.113.5" in issue.message and "libvirt's firewall" in issue.message
+    assert "reserved" not in issue.remedy
+
+
+def test_a_plan_names_the_host_as_the_other_side():
+    narrowed = PLAIN.replace("out, action: allow}", "out, action: allow, to: outside}")
+    plan = declared_plan(with_web(PLAIN), with_web(narrowed))
+    assert "the host's side of network default" in {change.to for change in plan.traffic}

@@ -276,8 +276,11 @@ def _describe_traffic(services: Ranges, path: Path, sender: Group, receiver: Gro
 def _name(group: Group, station: Station) -> str:
     if not group.port.is_uplink:
         return station.name
-    routers = group.states[-1].site.topology.routers.values()
-    is_outside = any(router.outside == group.port.network for router in routers)
+    topology = group.states[-1].site.topology
+    network = topology.networks.get(group.port.network)
+    if network is not None and network.is_libvirts:
+        return f"the host's side of network {group.port.network}"
+    is_outside = any(router.outside == group.port.network for router in topology.routers.values())
     return OUTSIDE if is_outside else f"the LAN of network {group.port.network}"
 
 

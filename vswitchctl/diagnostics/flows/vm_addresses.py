@@ -24,7 +24,6 @@ from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.assigned_addresses import assignees
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 _SEARCH: Final = AddressSearch()
 
@@ -50,7 +49,8 @@ def find_vm_addresses(
         if interface is None or type(topology.nodes[split_end(end).node]) is not Vm:
             continue
         if interface.ip:
-            known[end] = Addresses("lease" if _is_leased(stored, interface) else "topology", interface.ip)
+            is_leased = _is_leased(stored, end, interface)
+            known[end] = Addresses("lease" if is_leased else "topology", interface.ip)
         else:
             unknown.add(end)
     if not unknown or loop.domains is None:
@@ -60,10 +60,11 @@ def find_vm_addresses(
     return known | dict(_find_claimed(loop, stored, unknown, reported, may_ask=may_ask))
 
 
-def _is_leased(stored: Stored, interface: Interface) -> bool:
+def _is_leased(stored: Stored, end: str, interface: Interface) -> bool:
     is_assigned = (interface.network, interface.bare_ips[0]) in assignees(stored.topology)
     has_leases = stored.topology.networks[interface.network].has_libvirt_leases
-    return has_leases and isinstance(interface, JoinedInterface) and not is_assigned
+    declared = stored.declared.interface(end)
+    return has_leases and not is_assigned and not (declared and declared.ip)
 
 
 def _find_claimed(

@@ -246,7 +246,7 @@ class InterfaceObserver:
             return JUST_STARTED
         senders = evidence.senders[nic.device]
         if leases:
-            verdict = judge_lease(strip_prefix_length(leases[0]), senders)
+            verdict = judge_lease(part, strip_prefix_length(leases[0]), senders)
         else:
             verdict = judge_addresses(part, senders, self._history.former_addresses(part.mac))
         if verdict.health in FAULTS and not evidence.is_complete:

@@ -168,10 +168,20 @@ def judge_addresses(
     return _missing_address_verdict(expected, missing, lost_version, senders, former_addresses)
 
 
-def judge_lease(address: str, senders: Collection[str]) -> NicVerdict:
-    """Check a VM that has `address` from another DHCP server. That may change, so any reply is enough."""
-    if any(sender.version == 4 and not sender.is_unspecified for sender in map(ip_address, senders)):
+def judge_lease(expected: ExpectedInterface, address: str, senders: Collection[str]) -> NicVerdict:
+    """Check a VM that has `address` from another DHCP server. Any reply is enough unless rules follow it."""
+    used = [str(one) for one in map(ip_address, senders) if one.version == 4 and not one.is_unspecified]
+    if address in used or (used and not expected.interface.ip):
         return WORKING
+    if used:
+        assignment = expected.topology and describe_assignment(expected.topology, expected.name, used[0])
+        return NicVerdict(
+            Health.DOWN if expected.interface.port_security else Health.DEGRADED,
+            f"$vm uses {used[0]}, but rules and port forwards follow its lease {address}",
+            assignment or "Renew the lease in the VM, or write its address in the file.",
+            condition="wrong-address",
+            lacks_address=True,
+        )
     return NicVerdict(
         Health.DOWN,
         f"$vm does not reply at its last address {address}: it is still booting, has no lease, or drops ARP",

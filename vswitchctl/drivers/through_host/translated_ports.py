@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
 from ipaddress import ip_network
+from subprocess import SubprocessError
 from typing import Any, NamedTuple
 
-from vswitchctl.drivers.firewall_chains import Chain, name_extension
+from vswitchctl.drivers.firewall_chains import Chain, list_iptables_rules
 from vswitchctl.drivers.through_host.routes import Address
 from vswitchctl.drivers.through_host.table import list_ruleset
 from vswitchctl.errors import ApplyError
+
+_Conditions = dict[str, list[Any]]
+"""The values that a rule demands for each field, as in {'tcp dport': [80, 443]}."""
 
 
 class TranslatedPorts(NamedTuple):
@@ -24,18 +29,10 @@ def list_translated_ports(
 ) -> Iterator[TranslatedPorts]:
     """Yield the ports whose destination a foreign rule changes, if they arrive at an address by a device."""
     try:
-        objects = list_ruleset()
-    except ApplyError:  # A ruleset that nft cannot print must not block every forward.
+        rules = [*_list_nftables_rules(), *_list_iptables_rules()]
+    except (ApplyError, OSError, SubprocessError):  # An unreadable firewall must not block every forward.
         return
-    chains = [entry["chain"] for entry in objects if "chain" in entry]
-    outgoing = {
-        Chain(one["family"], one["table"], one["name"]) for one in chains if one.get("hook") == "output"
-    }
-    for rule in (entry["rule"] for entry in objects if "rule" in entry):
-        chain = Chain(rule["family"], rule["table"], rule["chain"])
-        if chain in outgoing or chain.family == "ip6" or not any(map(_translates, rule["expr"])):
-            continue
-        wanted = _read_conditions(rule["expr"])
+    for chain, wanted in rules:
         names = wanted.get("iifname") or wanted.get("iif") or ["*"]
         if not any(fnmatchcase(device, str(name)) for device in devices for name in names):
             continue
@@ -46,15 +43,35 @@ def list_translated_ports(
                 yield TranslatedPorts(protocol, _read_ports(value), chain)
 
 
-def _translates(statement: dict[str, Any]) -> bool:
-    return bool(statement.keys() & {"dnat", "redirect"}) or name_extension(statement, "target") in (
-        "DNAT",
-        "REDIRECT",
-    )
+def _list_nftables_rules() -> Iterator[tuple[Chain, _Conditions]]:
+    objects = list_ruleset()
+    chains = [entry["chain"] for entry in objects if "chain" in entry]
+    outgoing = {
+        Chain(one["family"], one["table"], one["name"]) for one in chains if one.get("hook") == "output"
+    }
+    for rule in (entry["rule"] for entry in objects if "rule" in entry):
+        chain = Chain(rule["family"], rule["table"], rule["chain"])
+        translates = any(statement.keys() & {"dnat", "redirect"} for statement in rule["expr"])
+        if translates and chain not in outgoing and chain.family != "ip6":
+            yield chain, _read_conditions(rule["expr"])
 
 
-def _read_conditions(statements: list[dict[str, Any]]) -> dict[str, list[Any]]:
-    """Return the values that a rule demands for each field, as in {'tcp dport': [80, 443]}."""
+def _list_iptables_rules() -> Iterator[tuple[Chain, _Conditions]]:
+    """Read these from iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
+    for line in list_iptables_rules():
+        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|[Adijp])s? (\S+)", line))
+        if options.get("j") in ("DNAT", "REDIRECT") and options["A"] != "OUTPUT":
+            spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
+            ports = [{"range": (int(first), int(last or first))} for first, last in spans]
+            conditions: _Conditions = {
+                "iifname": [options.get("i", "+").replace("+", "*")],
+                "ip daddr": [options.get("d", "0.0.0.0/0")],
+                f"{options.get('p')} dport": ports,
+            }
+            yield Chain("ip", "nat", options["A"]), conditions
+
+
+def _read_conditions(statements: list[dict[str, Any]]) -> _Conditions:
     conditions = {}
     for match in (statement["match"] for statement in statements if "match" in statement):
         field = match["left"].get("payload") or match["left"].get("meta")

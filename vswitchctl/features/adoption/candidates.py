@@ -63,7 +63,7 @@ def choose_candidate(
     named = [one for one in networks if one.name == name]
     named = named or [one for one in networks if one.bridge and one.bridge == name]
     if not named:
-        names = [candidate.name for candidate in candidates]
+        names = [candidate.name for candidate in candidates if candidate.network or candidate.guests]
         remedy = f"choose one of these: {list_some(names)}" if names else "to make one, run: vswitchctl init"
         raise NotFound(f"this host has no libvirt network or Linux bridge '{name}'", remedy)
     network = named[0]

@@ -17,7 +17,8 @@ from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.views.health import LOST_NAT, Health
-from vswitchctl.shell_words import shell_word
+from vswitchctl.shell_words import shell_command, shell_word
+from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.nat import inner_address
 from vswitchctl.topology.queries.vm_references import named_endpoints, named_ends
 from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
@@ -65,6 +66,14 @@ def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
                     entity=Section.NETWORKS.id(facts.network),
                     concern=concerning("network", facts.network),
                 )
+            elif facts.libvirt and not facts.bridge:
+                yield warning(
+                    check="adopted network",
+                    reason=f"network {facts.network} has no gateway, DHCP or DNS while libvirt's is stopped",
+                    remedy=f"run: {shell_command('virsh net-start', facts.libvirt)}",
+                    entity=Section.NETWORKS.id(facts.network),
+                    concern=concerning("network", facts.network),
+                )
         for issue in find_unenforceable_rules(stored.declared, stored.joined_nics):
             yield warning(
                 check="adopted filters",
@@ -90,9 +99,10 @@ def _list_targets_without_address(topology: Topology) -> Iterator[str]:
             continue
         for end in named_ends(topology, name)[:1]:
             nic = topology.interface(end)
-            network = topology.networks[nic.network] if nic else None
-            # A libvirt network that is stopped has no subnets, and so no leases.
-            if network and network.adopted and network.subnets and inner_address(topology, end) is None:
+            if nic is None or not topology.networks[nic.network].adopted:
+                continue
+            # A libvirt network that is stopped has no bridge and no leases.
+            if find_external_bridge(topology, nic.network) and inner_address(topology, end) is None:
                 yield name
 
 

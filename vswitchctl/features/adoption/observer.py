@@ -10,6 +10,8 @@ from typing import Final
 from vswitchctl.drivers.folder_watch import FolderWatch
 from vswitchctl.drivers.inotify import IN_CREATE, IN_DELETE, IN_MOVED_TO
 from vswitchctl.drivers.libvirt import lease_file
+from vswitchctl.drivers.vm_probe.address_search import FRESH_SECONDS
+from vswitchctl.features.adoption.abandoned_leases import AbandonedLeases
 from vswitchctl.model.state.adopted_networks import NO_ADOPTIONS, AdoptedFacts, AdoptedLease, Adoptions
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Intent
@@ -28,6 +30,12 @@ class AdoptionObserver:
         self._host = host
         self._wake = wake
         self._watch: FolderWatch | None = None
+        self._abandoned = AbandonedLeases()
+
+    @property
+    def read_interval(self) -> float | None:
+        """Return the seconds until `read` is due even without an event, or None."""
+        return FRESH_SECONDS if self._abandoned.is_waiting else None
 
     def read(self, intent: Intent, domains: ObservedDomains) -> Adoptions:
         facts = set[tuple[str, AdoptedFacts]]()
@@ -35,14 +43,14 @@ class AdoptionObserver:
             if adopted_networks(stored.declared) and stored.hosts <= {self._host}:
                 present = find_adopted_facts(stored.declared, domains) or stored.adopted
                 facts.update((name, entry) for entry in present)
-        if not facts:
-            return NO_ADOPTIONS
         leases = set[AdoptedLease]()
         for name, entry in facts:
             if entry.libvirt:
                 network = domains.network(entry.libvirt) or _remembered_network(entry)
                 leases.update(self._read_leases(name, entry, network))
-        return Adoptions(frozenset(facts), frozenset(leases))
+        served = [lease for lease in leases if _is_served_by_libvirt(lease, intent)]
+        leases -= self._abandoned.find(served, domains)
+        return Adoptions(frozenset(facts), frozenset(leases)) if facts else NO_ADOPTIONS
 
     def close(self) -> None:
         if self._watch is not None:
@@ -78,6 +86,11 @@ class AdoptionObserver:
     def _note(self, file: str) -> None:
         if file.endswith(_LEASE_FILES):
             self._wake()
+
+
+def _is_served_by_libvirt(lease: AdoptedLease, intent: Intent) -> bool:
+    network = intent[lease.topology].declared.networks.get(lease.network)
+    return network is not None and network.has_libvirt_leases
 
 
 def _remembered_network(facts: AdoptedFacts) -> LibvirtNetwork:

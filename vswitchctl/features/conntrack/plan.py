@@ -52,7 +52,7 @@ class _Risks:
             return
         for end in self.rewiring.touched:
             successor = self.rewiring.successor(end) or ""
-            if successor in after.zones and not keeps_zone(before, after, end, successor):
+            if _is_tracked(after, successor) and not keeps_zone(before, after, end, successor):
                 self.forgetful.add(end)
         for name in before.topology.routers:
             if _changes_nat(self.rewiring, before, after, name):
@@ -67,6 +67,12 @@ class _Risks:
         changes_paths = self.rewiring.disturbed or self.rewiring.rerouted or self.paths
         loses_peers = self.abandoned or self.taken or any(self.rewiring.diverted.values())
         return bool(self.forgetful or self.changed_nat_routers or changes_paths or loses_peers)
+
+
+def _is_tracked(stored: Stored, end: str) -> bool:
+    """Check whether an interface uses a zone. A declared one has it even if its ACLs are not attached."""
+    interface = stored.topology.interface(end)
+    return end in stored.zones and interface is not None and bool(interface.acls)
 
 
 def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str) -> bool:
@@ -194,15 +200,15 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
     may_lose_path = {*rewiring.disturbed, *risks.paths.of_interfaces, *_find_misled(risks)}
     for end in sorted({*risks.tightened_stateless, *risks.forgetful, *may_lose_path}):
         interface = rewiring.interfaces.get(end)
-        if interface is not None and (end not in before.zones or stateless.intersection(interface.acls)):
+        if interface is not None and (not _is_tracked(before, end) or stateless.intersection(interface.acls)):
             ends.append(end)
     if ends:
         names = list_some([rewiring.label(end) for end in ends])
         yield InterruptionView(
             kind=InterruptionKind.UNKNOWN,
             endpoints=tuple(ends),
-            message=f"may cut connections of {names} that are unknown, because only stateful ACLs and NAT "
-            "track connections",
+            message=f"may cut connections of {names}, which cannot be listed, because only stateful ACLs and "
+            "NAT track connections",
         )
 
 

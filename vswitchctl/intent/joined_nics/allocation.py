@@ -319,11 +319,12 @@ class JoinedNicRowBuilder:
         return leases
 
     @cached_property
-    def _fixed_in_file(self) -> set[tuple[str, str]]:
-        """Return the network and the address of each address that the file assigns."""
-        fixed = set(assignees(self._topology))
-        for interface in self._topology.endpoints().values():
-            fixed.update((interface.network, address) for address in interface.bare_ips)
+    def _fixed_in_file(self) -> dict[tuple[str, str], str]:
+        """Map each network and address that the file assigns to the declared MAC address, or to ''."""
+        fixed = dict.fromkeys(assignees(self._topology), "")
+        for end, interface in self._topology.endpoints().items():
+            for address in interface.bare_ips:
+                fixed[interface.network, address] = self._topology.endpoint_mac(end)
         return fixed
 
     def _follow_libvirt(self, nic: JoiningNic) -> str:
@@ -340,7 +341,7 @@ class JoinedNicRowBuilder:
             address = strip_prefix_length(lease.address)
             if ":" in address:
                 ipv6.insert(0, lease.address)
-            elif address in assigned or (nic.network, address) not in self._fixed_in_file:
+            elif address in assigned or self._fixed_in_file.get((nic.network, address), nic.mac) == nic.mac:
                 (reserved if lease.is_reserved else leased).append(lease.address)
         written = []
         for address in assigned:
