@@ -252,6 +252,7 @@ def test_a_guest_that_leaves_its_lease_is_reported_and_can_keep_its_address(host
     reaches(guest, GATEWAY)
     adopt(host, "default")
     publish(host, stack, "default/db:7")
+    leased = address_of(guest)
 
     def configure(address):
         guest.run(f"killall udhcpc; ip address flush eth0; ip address add {address}/24 dev eth0")
@@ -263,6 +264,9 @@ def test_a_guest_that_leaves_its_lease_is_reported_and_can_keep_its_address(host
     stack.cli(*remedy.split(), "--yes")
     until(lambda: is_open(host, HOST, 7007), "the forward leads to the fixed address")
     until(lambda: not stack.get("/status")["problems"], "the VM is healthy")
+
+    configure(leased)
+    until(lambda: is_open(host, HOST, 7007), "the forward follows the guest back to its lease")
 
     stack.cli("vm", "address", "default", "default/db", "192.168.122.8", "--yes")
     configure("192.168.122.8")

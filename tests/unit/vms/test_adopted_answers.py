@@ -21,8 +21,10 @@ from vswitchctl.errors import InvalidTopology
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.acl.hidden_rules import hidden_rules
 from vswitchctl.features.adoption.health import check_adopted
+from vswitchctl.features.adoption.static_hosts import StaticHosts
 from vswitchctl.features.dhcp.stale_settings import stale_settings
 from vswitchctl.intent.topologies.prepared import Basis
+from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.reachability.check import stored_assertion_views
@@ -158,6 +160,22 @@ def test_a_fixed_address_must_be_free_in_libvirts_subnet(address, words):
 
 def test_a_vm_whose_address_the_file_gives_away_keeps_its_rules():
     assert not with_web(with_address("192.168.122.10")).refused_nics
+    assert not with_web(with_declared("db", "52:54:00:00:00:02", "192.168.122.10/24")).refused_nics
+
+
+def with_declared(name, mac, ip):
+    nic = f"'{mac}': {{network: default, ip: [{ip}]}}"
+    node = f"  {name}: {{kind: vm, domain: {name}, bridge: ovs-default, interfaces: {{{nic}}}}}\n"
+    return PLAIN.replace("\nnodes:\n", f"\nnodes:\n{node}")
+
+
+@pytest.mark.parametrize(
+    ("ip", "reserved"), [("192.168.122.10/24", ["192.168.122.10"]), ("192.168.122.11/24", []), ("", [])]
+)
+def test_libvirt_reserves_the_lease_that_a_declared_nic_has_as_its_address(ip, reserved):
+    intent = {"default": with_web(with_declared("web", "52:54:00:00:00:01", ip))}
+    inputs = SimpleNamespace(intent=intent, domains=ObservedDomains(networks=(DEFAULT,)))
+    assert [host.ip for wanted in StaticHosts().desired(inputs).values() for host in wanted.value] == reserved
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ class AbandonedLeases:
     def __init__(self) -> None:
         self._search = AddressSearch()
         self.is_waiting = False
-        """True while a guest may still change to its fixed address, for which libvirt has no event."""
+        """True while a guest may change between its two addresses, for which libvirt has no event."""
 
     def find(self, leases: Collection[AdoptedLease], domains: ObservedDomains) -> set[AdoptedLease]:
         questions = dict(_list_questions(leases, domains))
@@ -26,7 +26,7 @@ class AbandonedLeases:
             used = self._search.last_seen(question)
             if lease.address not in used and not set(question.guesses).isdisjoint(used):
                 abandoned.add(lease)
-        self.is_waiting = len(abandoned) < len(questions)
+        self.is_waiting = bool(questions)
         return abandoned
 
 
