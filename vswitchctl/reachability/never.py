@@ -33,7 +33,7 @@ from vswitchctl.reachability.outcome import (
 )
 from vswitchctl.reachability.outside import EXAMPLES, OUTSIDE
 from vswitchctl.reachability.parties import Party, Site, find_pair
-from vswitchctl.reachability.passages import passages
+from vswitchctl.reachability.passages import Passage, passages
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.reachability.stations import Station
@@ -184,8 +184,21 @@ def _passing(site: Site, sender: Party, receiver: Party, way: Way) -> Iterator[O
         receiving = _members_using(receiver, part.targets or part.destinations)
         pair = find_pair(sending, receiving)
         if pair is not None:
-            rules = passage.find_rules(Ranges.one(choose_service(part.services)))
-            yield _broken(site, _example(site, pair, part), way, [rule_cause(rule) for rule in rules])
+            yield _broken(site, _example(site, pair, part), way, list(_explain_rules(passage)))
+
+
+def _explain_rules(passage: Passage) -> Iterator[Cause]:
+    """Name the rules that allow the packet, and say how it passes a rule that denies a joining VM."""
+    service = Ranges.one(choose_service(passage.way.services))
+    yield from map(rule_cause, passage.find_rules(service))
+    inbound, outbound = passage.find_evaded_rules(service)
+    sender = passage.sender.members[0]
+    if inbound and sender.is_stand_in and sender.port.has_any_mac and not passage.way.seen:
+        yield rule_cause(
+            inbound, "the sender, but without port security it can forge its MAC and IP addresses"
+        )
+    if outbound and passage.receiver.members[0].is_stand_in:
+        yield rule_cause(outbound, "the receiver, but the sender can send the packet to another address")
 
 
 def _members_using(party: Party, addresses: Ranges) -> Iterator[Station]:
@@ -229,7 +242,7 @@ def _is_behind_libvirt(site: Site, station: Station) -> bool:
 
 
 def _broken(site: Site, example: Example, way: Way, rules: list[Cause]) -> Outcome:
-    """Explain why the example packet arrives. `rules` has the rules that allow it."""
+    """Explain why the example packet arrives. `rules` says what the ACLs do."""
     sender = example.sender
     receiver = example.receiver
     causes = list(rules)

@@ -39,6 +39,18 @@ class Passage(NamedTuple):
         outbound = self.sender.outbound.deciding_entry(self.outbound_bits, sent)
         return [entry for entry in (inbound, outbound) if entry]
 
+    def find_evaded_rules(self, sent: Ranges) -> tuple[Entry | None, Entry | None]:
+        """Return the inbound and the outbound rule that would deny the services if they knew both sides."""
+        inbound_bits = self.inbound_bits | self.sender.identity
+        outbound_bits = self.outbound_bits | self.receiver.identity
+        inbound = self.receiver.inbound.deciding_entry(inbound_bits, self.way.after_nat(sent))
+        outbound = self.sender.outbound.deciding_entry(outbound_bits, sent)
+        return _if_denies(inbound), _if_denies(outbound)
+
+
+def _if_denies(entry: Entry | None) -> Entry | None:
+    return None if entry is None or entry.allows else entry
+
 
 def passages(sender: Party, receiver: Party, way: Way) -> Iterator[Passage]:
     site = sender.site

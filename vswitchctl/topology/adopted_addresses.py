@@ -7,7 +7,7 @@ from ipaddress import ip_address, ip_interface
 
 from vswitchctl.model.document.assigned_addresses import split_entry
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.model.identifiers import strip_prefix_length
+from vswitchctl.model.identifiers import split_end, strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_name
 from vswitchctl.topology.checks.subject import Issue
@@ -17,10 +17,19 @@ from vswitchctl.topology.queries.assigned_addresses import assignees
 def find_unusable_addresses(
     declared: Topology, nics: Iterable[JoinedNic], libvirt_networks: Iterable[LibvirtNetwork]
 ) -> Iterator[Issue]:
-    """Yield an error for each entry under `addresses` that is taken or outside libvirt's subnets."""
+    """Yield an error for each address of the file that is taken or outside libvirt's subnets."""
+    if not any(network.has_libvirt_leases for network in declared.networks.values()):
+        return
     holders = {}
-    for nic in nics if assignees(declared) else ():
-        holders.update({(nic.network, strip_prefix_length(text)): nic for text in nic.ip.split()})
+    for nic in nics:
+        if nic.network in declared.networks and declared.networks[nic.network].has_libvirt_leases:
+            holders.update({(nic.network, strip_prefix_length(text)): nic for text in nic.ip.split()})
+    for end, interface in declared.endpoints().items():
+        node, name = split_end(end)
+        for address in interface.bare_ips:
+            holder = holders.get((interface.network, address))
+            if holder is not None and holder.mac != declared.endpoint_mac(end):
+                yield _taken(("nodes", node, "interfaces", name, "ip"), address, holder)
     host_addresses = {network.name: network.addresses for network in libvirt_networks}
     for (name, address), entry in assignees(declared).items():
         network = declared.networks[name]
@@ -30,8 +39,7 @@ def find_unusable_addresses(
         of_host = [ip_interface(text) for text in host_addresses.get(libvirt_name(name, network), ())]
         holder = holders.get((name, address))
         if holder is not None and holder.domain_name != split_entry(entry)[0]:
-            remedy = "choose another address, or first renumber that VM and renew its lease"
-            yield Issue(path, f"libvirt has given {address} to VM '{holder.name}'", remedy)
+            yield _taken(path, address, holder)
         elif any(own.ip == ip_address(address) for own in of_host):
             yield Issue(path, f"{address} is the address of the host", "choose another address")
         elif any(ip_address(address) in (own.network[0], own.network[-1]) for own in of_host):
@@ -41,3 +49,8 @@ def find_unusable_addresses(
         elif of_host and not any(ip_address(address) in own.network for own in of_host):
             subnets = ", ".join(str(own.network) for own in of_host)
             yield Issue(path, f"{address} is not in libvirt's network", f"choose an address in {subnets}")
+
+
+def _taken(path: tuple[str, ...], address: str, holder: JoinedNic) -> Issue:
+    remedy = "choose another address, or first renumber that VM and renew its lease"
+    return Issue(path, f"libvirt has given {address} to VM '{holder.name}'", remedy)

@@ -203,3 +203,33 @@ def test_a_plan_names_the_host_as_the_other_side():
     narrowed = PLAIN.replace("out, action: allow}", "out, action: allow, to: outside}")
     plan = declared_plan(with_web(PLAIN), with_web(narrowed))
     assert "the host's side of network default" in {change.to for change in plan.traffic}
+
+
+@pytest.mark.parametrize(
+    ("rule", "cause"),
+    [
+        ("in, action: deny, from: {interface: default/db}", "can forge its MAC and IP addresses"),
+        ("out, action: deny, to: {interface: default/web}", "can send the packet to another address"),
+    ],
+)
+def test_never_says_how_a_packet_passes_a_rule_that_denies_a_vm(rule, cause):
+    indent = re.search(r"(?m)^ *(?=- \{direction: in)", PLAIN)[0]
+    text = PLAIN.replace("- {direction: in", f"- {{direction: {rule}}}\n{indent}- {{direction: in", 1)
+    ends = "from: {interface: default/db}, to: {interface: default/web}"
+    stored = with_web(f"{text}expect: {{never: [{{{ends}, protocol: tcp, ports: 80}}]}}")
+    (issue,) = assertion_issues(stored.declared, {}, stored, bool, is_valid=True, adopted=stored.adopted)
+    assert "rule 1 of ACL 'vms'" in issue.message and cause in issue.message
+
+
+def test_a_declared_nic_cannot_take_the_lease_of_another_vm():
+    basis = Basis(
+        stored(PLAIN), joined_nics={"default": with_web(PLAIN).joined_nics}, libvirt_networks=(DEFAULT,)
+    )
+
+    def declare(name, mac):
+        topology = stored(with_declared(name, mac, "192.168.122.10/24")).topology
+        prepare(DocumentRequest(TopologyDocument(topology=topology)), basis)
+
+    declare("web", "52:54:00:00:00:01")
+    with pytest.raises(InvalidTopology, match="to VM 'web'"):
+        declare("db", "52:54:00:00:00:02")
