@@ -194,9 +194,7 @@ def _explain_rules(passage: Passage) -> Iterator[Cause]:
     inbound, outbound = passage.find_evaded_rules(service)
     sender = passage.sender.members[0]
     if inbound and sender.is_stand_in and sender.port.has_any_mac and not passage.way.seen:
-        yield rule_cause(
-            inbound, "the sender, but without port security it can forge its MAC and IP addresses"
-        )
+        yield rule_cause(inbound, "the sender, which lacks port security and so can forge its addresses")
     if outbound and passage.receiver.members[0].is_stand_in:
         yield rule_cause(outbound, "the receiver, but the sender can send the packet to another address")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.model.document.assigned_addresses import split_entry
@@ -18,18 +18,14 @@ def find_unusable_addresses(
     declared: Topology, nics: Iterable[JoinedNic], libvirt_networks: Iterable[LibvirtNetwork]
 ) -> Iterator[Issue]:
     """Yield an error for each address of the file that is taken or outside libvirt's subnets."""
-    if not any(network.has_libvirt_leases for network in declared.networks.values()):
+    with_leases = {name for name, network in declared.networks.items() if network.has_libvirt_leases}
+    if not with_leases:
         return
     holders = {}
     for nic in nics:
-        if nic.network in declared.networks and declared.networks[nic.network].has_libvirt_leases:
+        if nic.network in with_leases:
             holders.update({(nic.network, strip_prefix_length(text)): nic for text in nic.ip.split()})
-    for end, interface in declared.endpoints().items():
-        node, name = split_end(end)
-        for address in interface.bare_ips:
-            holder = holders.get((interface.network, address))
-            if holder is not None and holder.mac != declared.endpoint_mac(end):
-                yield _taken(("nodes", node, "interfaces", name, "ip"), address, holder)
+    yield from _find_taken_by_interfaces(declared, holders)
     host_addresses = {network.name: network.addresses for network in libvirt_networks}
     for (name, address), entry in assignees(declared).items():
         network = declared.networks[name]
@@ -49,6 +45,17 @@ def find_unusable_addresses(
         elif of_host and not any(ip_address(address) in own.network for own in of_host):
             subnets = ", ".join(str(own.network) for own in of_host)
             yield Issue(path, f"{address} is not in libvirt's network", f"choose an address in {subnets}")
+
+
+def _find_taken_by_interfaces(
+    declared: Topology, holders: Mapping[tuple[str, str], JoinedNic]
+) -> Iterator[Issue]:
+    for end, interface in declared.endpoints().items():
+        node, name = split_end(end)
+        for address in interface.bare_ips:
+            holder = holders.get((interface.network, address))
+            if holder is not None and holder.mac != declared.endpoint_mac(end):
+                yield _taken(("nodes", node, "interfaces", name, "ip"), address, holder)
 
 
 def _taken(path: tuple[str, ...], address: str, holder: JoinedNic) -> Issue:

@@ -208,7 +208,7 @@ def test_a_plan_names_the_host_as_the_other_side():
 @pytest.mark.parametrize(
     ("rule", "cause"),
     [
-        ("in, action: deny, from: {interface: default/db}", "can forge its MAC and IP addresses"),
+        ("in, action: deny, from: {interface: default/db}", "can forge its addresses"),
         ("out, action: deny, to: {interface: default/web}", "can send the packet to another address"),
     ],
 )
