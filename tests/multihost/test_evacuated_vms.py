@@ -22,7 +22,8 @@ hosts: [hv1, hv2, hv3]
 networks:
   web:
     subnets: 10.1.0.0/24
-    dhcp: true
+    range: 10.1.0.100-10.1.0.199
+    dhcp: {address: 10.1.0.254}
     libvirt: true
     addresses: {moved: MOVED, native: NATIVE}
     portgroups: {default: {acls: open}, closed: {acls: only-http}}

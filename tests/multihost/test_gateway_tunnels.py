@@ -148,7 +148,7 @@ class TestOneRelease:
                 assert not site.reaches_outside(site.gateway)
                 assert_reply_is_lost(site, site.gateway, f"br-{site.other} and br-{site.gateway}")
                 arrives, sentence = site.trace(site.witness)
-                assert arrives and sentence.endswith("would carry a reply"), sentence
+                assert arrives and sentence.endswith("would carry a reply if 203.0.113.5 answers"), sentence
         finally:
             site.apply(yaml.safe_dump(site.document))
 

@@ -7,6 +7,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from uuid import uuid4
 
+import httpx
 from pydantic import ValidationError
 
 from vswitchctl.cluster.daemons.api_errors import error_from_response
@@ -58,6 +59,8 @@ def request_connections(
             raise error_from_response(response)
         reading = Leaving.model_validate_json(content)
         return reading, select_transferable(reading.lines, reading.gone)
+    except httpx.TransportError as error:
+        raise Unreachable(f"host '{host}' did not finish sending its connections") from error
     except ValidationError as error:
         raise _unreadable_reply_error(host, f"{counted(error.error_count(), 'validation error')}") from error
     except ValueError as error:
