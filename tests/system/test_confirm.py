@@ -14,6 +14,7 @@ from tests.support.commands import run
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
 from tests.support.waiting import until
+from vswitchctl.changes.rollback_deadlines import DEADLINES_FILE
 from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
@@ -102,6 +103,10 @@ def test_a_wrong_date_does_not_move_the_rollback(
         {"op": "update", **timers, "row": {"record": json.dumps(record)}},
         {"op": "update", "table": "Confirmation", "where": [], "row": row},
     )
+    if not is_own:  # A step of the clock would not make this host forget that it has seen the change.
+        file = stack.run_dir / DEADLINES_FILE
+        ((boot, topology, _, due),) = json.loads(file.read_text())
+        file.write_text(json.dumps([[boot, topology, record["until"] / 1000, due]]))
     stack.cli("up")
     until(lambda: not stack.get("/topologies"), "the change is rolled back")
     assert time.monotonic() - begun >= int(SOON)
