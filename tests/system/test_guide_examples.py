@@ -69,6 +69,7 @@ NOT_RUN = {
     "vswitchctl acl record backend/db1": "it needs a real VM",
     "vswitchctl acl suggest backend/db1": "it needs a real VM",
     "vswitchctl cluster status --wait": "it needs a cluster",
+    "vswitchctl export default": "it needs an adopted network",
     "vswitchctl graph lab.yaml": "it needs the reader's file",
     "vswitchctl meters br-fast": "its bridge is in no example of the manual",
     "vswitchctl migrations 8c0d419f": "it needs a migration",
