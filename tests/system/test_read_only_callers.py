@@ -83,6 +83,7 @@ acls:
     - {direction: out, action: allow, protocol: udp, to: outside}
     - {direction: out, action: allow, protocol: tcp, ports: 22, to: {dns: example.org}}
     - {direction: out, action: allow, protocol: tcp, ports: 25, to: {cidr: 192.0.2.0/25}}
+    - {direction: in, action: allow}
   db: [{direction: out, action: deny, to: {network: lan}}, {direction: out, action: allow}]
 nodes:
   ro-br: {kind: bridge}
@@ -161,6 +162,8 @@ def test_a_tenant_reads_its_own_objects_and_no_foreign_names(client) -> None:
         assert reply.status_code == 200, (path, reply.text)
         for name in ("blue", "transit", "wan-out"):
             assert not re.findall(f".{{0,60}}{name}.{{0,20}}", reply.text), path
+    assert replies["trace"].json()["back"]["reached"] == ["ro-red:eth0"]
+    assert "198.51.100.2" not in replies["trace"].text
     for path in ("topologies/shared", "map", "routers", "nodes", "interfaces", "ports", "links", "flows"):
         assert "ro-red" in replies[path].text, path
 
@@ -213,6 +216,8 @@ def test_a_tenant_reads_no_address_of_the_host_or_of_another_tenant(stack, clien
         paths = [path.removeprefix("/api/v1") for path in routes if "get" in routes[path]]
         paths = [re.sub(r"^/topologies/{\w+}", "/topologies/shared", path) for path in paths]
         paths += ["/flows?source=desired&structured=true", "/flows?format=ofctl"]
+        paths.remove("/map:ends")
+        paths += ["/map:ends?source=ro-red&to=ro-db", "/map:ends?source=ro-red&to=ro-blue"]
         for path in paths:
             if "{" not in path:
                 reply = tenant.get(path)
