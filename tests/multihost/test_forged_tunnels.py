@@ -114,5 +114,6 @@ def test_the_underlay_may_pass_through_a_network_of_its_host(
             "lan": "separate",
         }
         document["links"].append({"ends": ["br-1", name]})
+    document["nodes"]["nic"]["shared_with_host"] = True
     apply(hosts, written(tmp_path, document))
     inside("ping", "-c1", "-W30", "10.1.0.1", namespace="web2")
