@@ -7,6 +7,7 @@ import faulthandler
 import gc
 import signal
 import sys
+from types import FrameType
 
 from vswitchctl.runtime import logs
 from vswitchctl.settings import Settings
@@ -55,9 +56,16 @@ def set_up(settings: Settings) -> None:
     configure_malloc()
     logs.set_up(settings.log_level, settings.log_format)
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL)
-    # On SIGUSR1, print the stack of every thread, even during a deadlock.
-    # See https://docs.python.org/3/library/faulthandler.html for how faulthandler prints stacks.
-    faulthandler.register(signal.SIGUSR1, all_threads=True)
+    signal.signal(signal.SIGUSR1, _print_stacks)
+
+
+def _print_stacks(_signal: int, _frame: FrameType | None) -> None:
+    """Print the stack of every thread. A signal also interrupts the wait for a lock, as in a deadlock.
+
+    `faulthandler.register` would read the frames of running threads without the GIL, which can crash the
+    process (see `faulthandler_user` in CPython's Modules/faulthandler.c).
+    """
+    faulthandler.dump_traceback(all_threads=True)
 
 
 def after_imports() -> None:

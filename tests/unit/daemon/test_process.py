@@ -1,0 +1,29 @@
+"""The daemon's process survives a request for its stacks."""
+
+import subprocess
+import sys
+
+DUMPS = 300
+BUSY_PROCESS = f"""
+import os, signal, threading, time
+from vswitchctl.daemon import process
+from vswitchctl.settings import Settings
+
+def descend(depth):
+    return depth and sum(descend(depth - 1) for _ in range(1))
+
+def work():
+    while True:
+        descend(40)
+
+process.set_up(Settings())
+threading.Thread(target=work, daemon=True).start()
+for _ in range({DUMPS}):
+    os.system(f"kill -USR1 {{os.getpid()}}")
+"""
+
+
+def test_stacks_are_printed_while_another_thread_is_busy() -> None:
+    result = subprocess.run([sys.executable, "-c", BUSY_PROCESS], capture_output=True, text=True)
+    assert result.returncode == 0
+    assert result.stderr.count(" in work\n") == DUMPS
