@@ -80,7 +80,8 @@ class Conversation:
     def reply(self, replier: Sender, request: Leg, headers: Headers) -> Generator[Command, str, Leg]:
         """Follow a reply that mirrors the request, apart from the given headers."""
         client = request.source
-        goal = goal_of(replier, client)
+        # The request has arrived, perhaps through NAT, so the two networks are not isolated.
+        goal = goal_of(replier, client)._replace(apart="")
         if isinstance(client.topology.nodes.get(client.end), Uplink):
             # The client is on the LAN, so the reply reaches it through the uplink of any host.
             lans = self._carrier.names.lans[client.topology.name]
