@@ -24,6 +24,5 @@ for _ in range({DUMPS}):
 
 
 def test_stacks_are_printed_while_another_thread_is_busy() -> None:
-    result = subprocess.run([sys.executable, "-c", BUSY_PROCESS], capture_output=True, text=True)
-    assert result.returncode == 0
+    result = subprocess.run([sys.executable, "-c", BUSY_PROCESS], check=True, capture_output=True, text=True)
     assert result.stderr.count(" in work\n") == DUMPS
