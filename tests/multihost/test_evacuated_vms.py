@@ -83,9 +83,11 @@ def swap(lab: GuestLab, moved: str, native: str) -> None:
 @pytest.mark.parametrize(
     "old_hosts", [(), ("hv1",), ("hv2", "hv3")], ids=["one_release", "old_source", "old_destination"]
 )
-def test_an_evacuated_vm_follows_changes_at_once(lab: GuestLab) -> None:
+def test_an_evacuated_vm_follows_changes_at_once(lab: GuestLab, old_hosts: tuple[str, ...]) -> None:
     lab.virsh("hv1", "migrate-setmaxdowntime", "moved", "5000")  # See `GuestLab.migrate_command`.
-    lab.run("hv1", "vswitchctl", "evacuate", "hv1", "--to", "hv2")
+    # A lab of the previous release has no certificates, without which only a source of that release migrates.
+    options = ["--plain"] if old_hosts and "hv1" not in old_hosts else []
+    lab.run("hv1", "vswitchctl", "evacuate", "hv1", "--to", "hv2", *options)
     swap(lab, SECOND, FIRST)
     swap(lab, FIRST, SECOND)
 
