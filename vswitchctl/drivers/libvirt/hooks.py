@@ -13,7 +13,7 @@ from typing import Final
 
 from vswitchctl import durable
 from vswitchctl.distribution import locate_program
-from vswitchctl.model.state.libvirt_hooks import SELINUX_BOOLEAN, HookFailure, HookState
+from vswitchctl.model.state.libvirt_hooks import HELD_NICS, SELINUX_BOOLEAN, HookFailure, HookState
 
 HOOKS: Final = ("/etc/libvirt/hooks/network.d/vswitchctl", "/etc/libvirt/hooks/qemu.d/vswitchctl")
 
@@ -23,9 +23,6 @@ FAILURE_FILES: Final = tuple(
     Path(f"/run/libvirt/vswitchctl-{kind}-hook.failed") for kind in ("network", "qemu")
 )
 """A hook writes its error into its file, and empties the file when it succeeds again."""
-
-HELD_NICS: Final = Path("/var/lib/libvirt/vswitchctl")
-"""This folder has a file for each topology whose adopted NICs the hook must hold back."""
 
 SELINUX_FS: Final = Path("/sys/fs/selinux")
 

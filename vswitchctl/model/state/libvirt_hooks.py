@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
+
+HELD_NICS: Final = Path("/var/lib/libvirt/vswitchctl")
+"""This folder has a file for each topology whose adopted NICs the hook must hold back."""
 
 SELINUX_BOOLEAN: Final = "virt_hooks_unconfined"
 """Fedora's policy lets virtnetworkd run a hook only with this boolean (policy/modules/contrib/virt.te)."""
