@@ -270,9 +270,10 @@ def bond(stack: Stack, directory: Path) -> Iterator[None]:
 
 def every_metric_is_there(found: Scrape) -> None:
     """Those of the documents, and those of the dashboard."""
-    assert set(found.families) == {family.base for family in FAMILIES}
-    for family in FAMILIES:
-        samples = found.families[family.base].samples
+    declared = {family.name.removesuffix("_total"): family for family in FAMILIES}
+    assert set(found.families) == set(declared)
+    for name, family in declared.items():
+        samples = found.families[name].samples
         assert samples or family in ELSEWHERE, f"{family.name} has no series"
         for sample in samples:
             assert sample.labels.keys() - {"le"} == set(family.labels), family.name

@@ -171,7 +171,7 @@ def test_lines_that_move_touch_no_flow_and_are_told_from_then_on(web_acl: tuple[
         f"{file}:{first + 3}"
     }
     (shown,) = [view for view in stack.json("show", "topologies") if view["name"] == "web-acl"]
-    assert shown["generation"] == shown["applied"] == generation, "it is the same topology"
+    assert shown["generation"] == shown["applied"] == generation + 1, "the new text is a generation"
     after = ages()
     assert len(after) == len(before) and min(after) > min(before), "no flow was made anew"
     alone = file.with_name("alone.yaml")
