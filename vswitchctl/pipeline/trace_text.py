@@ -134,7 +134,7 @@ class Output(NamedTuple):
     """A copy of the traced packet that leaves a bridge.
 
     `vid` is the VLAN ID, or None for an untagged frame. `step` is the index of the trace step that sent the
-    copy. `vni` is the tunnel ID, or 0 if no flow has set a tunnel ID.
+    copy. `vni` is the tunnel ID, or 0 if no flow has set a tunnel ID. `is_mirrored` marks a copy for a sensor.
     """
 
     bridge: str
@@ -142,6 +142,7 @@ class Output(NamedTuple):
     vid: int | None
     step: int
     vni: int = 0
+    is_mirrored: bool = False
 
 
 class Fork(NamedTuple):
@@ -173,6 +174,7 @@ class Traced:
     """The parsed `ofproto/trace` output for a packet, up to its recirculation through conntrack.
 
     - `final` holds the packet's fields at the end of the trace.
+    - `all_outputs` also has the copies for sensors, which `outputs` leaves out.
     - `commits` lists the conntrack zones in which the connection is committed.
     - `mirror_port` is set if the packet was dropped because it arrived on a mirror's output port.
     - `measured` is the packet length check on the path, if any.
@@ -185,13 +187,17 @@ class Traced:
     flow: str
     final: str
     steps: tuple[TraceStep, ...]
-    outputs: tuple[Output, ...]
+    all_outputs: tuple[Output, ...]
     forks: tuple[Fork, ...]
     commits: frozenset[int]
     measured: LengthCheck | None = None
     mirror_port: str = ""
     datapath_actions: str = ""
     port_bits: int = _WHOLE_PORT
+
+    @property
+    def outputs(self) -> tuple[Output, ...]:
+        return tuple(output for output in self.all_outputs if not output.is_mirrored)
 
 
 class _ForkPoint(NamedTuple):
@@ -265,8 +271,8 @@ class _TraceParser:
             self._leave_bridges(indent)
             self._track_mirrored_copy(rule, indent)
             if self.mirror_indent is not None:
-                return
-            if rule:
+                self._read_mirrored_copy(text)
+            elif rule:
                 self._read_rule(rule)
             elif text.startswith(">>"):
                 self._read_warning(text)
@@ -281,6 +287,16 @@ class _TraceParser:
         for words, limit in _LIMIT_WARNINGS.items():
             if words in text and self.steps:
                 self.steps[-1] = self.steps[-1]._replace(exceeded=limit)
+
+    def _read_mirrored_copy(self, text: str) -> None:
+        """Record only where a copy for a sensor leaves, because the datapath actions list it too."""
+        level = self.levels[-1]
+        output = _OUTPUT.search(text)
+        if output or text.upper() == "IN_PORT":
+            port = int(output[1]) if output else self.in_port
+            self.outputs.append(Output(level.bridge, port, vid=None, step=level.step, is_mirrored=True))
+        elif "skipping output" in text and self.outputs and self.outputs[-1].is_mirrored:
+            self.outputs.pop()
 
     def _track_mirrored_copy(self, rule: re.Match[str] | None, indent: int) -> None:
         """Set `mirror_indent` while the lines are about a copy for a declared sensor, not about the packet.
@@ -453,7 +469,7 @@ def parse_trace(text: str) -> Traced:
         flow=flow,
         final=flow if final == "unchanged" else final,
         steps=tuple(reader.steps),
-        outputs=tuple(reader.outputs),
+        all_outputs=tuple(reader.outputs),
         forks=tuple(forks),
         commits=frozenset(int(zone) for zone in _COMMIT.findall(datapath_actions)),
         measured=reader.measured,
