@@ -121,9 +121,10 @@ def test_it_lists_applies_reads_flows_meets_a_problem_and_deletes(package: Path,
         ("web-acl", models.Status.IN_SYNC)
     ]
     lists = [name for name in call.calls if name.startswith("list_")]
-    for name in sorted({*lists} - {"list_history", "list_topology_acls"}):
+    for name in sorted({*lists} - {"list_history", "list_topology_acls", "list_acl_users"}):
         found = call(name)
         assert isinstance(found, list) or name in UNANSWERED, (name, found)
+    assert call("list_acl_users", "web-acl")
     assert {view.name for view in call("list_networks")} == set(yaml.safe_load(example())["networks"])
 
     flows = call("list_flows", acl="web", rule=1)

@@ -447,13 +447,13 @@ def test_tc_settings_of_an_uplink_survive(uplink: str, stack: Stack, tmp_path: P
     assert qdiscs(uplink) == {"tbf", "ingress"}
     run("tc", "qdisc", "del", "dev", uplink, "ingress")
     stack.apply(file)
-    assert qdiscs(uplink) == {"tbf"}
+    assert qdiscs(uplink) == {"tbf", *protection}
     inside = next(one for one in stack.vsctl("list-ports", "br-kept").split() if one != uplink)
     run("tc", "qdisc", "add", "dev", inside, "root", "tbf", "rate", "9mbit", "burst", "90k", "latency", "5ms")
     crash_and_return(stack, "ovs-vswitchd")
     until(lambda: not stack.call("plan", str(file)).returncode, "nothing is to do")
     until(lambda: stack.in_sync("kept"), "everything is back")
-    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf"}, {"tbf", *protection})
+    assert (qdiscs(uplink), qdiscs(inside)) == ({"tbf", *protection}, {"tbf", *protection})
     theirs = ("--", "set", "port", inside, "qos=@q", "--", "--id=@q", "create", "qos", "type=linux-htb")
     stack.vsctl(*theirs)
     until(lambda: f"qos {inside}" in stack.json("plan", str(file))["foreign"], "it is reported")

@@ -54,10 +54,12 @@ def test_the_text_follows_applies_other_writes_and_rollbacks(stack: Stack, tmp_p
     assert (stored(stack)["text"], stored(stack)["file"]) == (windows_text, str(file))
     assert b"Ticket" not in (stack.state_dir / "intent.db").read_bytes()
 
-    for text in (TEXT, TEXT + "# No line moves.\n", "# Every line moves.\n" + TEXT):
+    texts = (TEXT, TEXT + "# No line moves.\n", "# Every line moves.\n" + TEXT)
+    for generation, text in enumerate(texts, 2):
         put_text(stack, text)
-        assert (stored(stack)["text"], stored(stack)["generation"]) == (text, 1)
-    document = stack.get("/topologies/trial/history/1")
+        assert (stored(stack)["text"], stored(stack)["generation"]) == (text, generation)
+    assert stored(stack, generation=1)["text"] == windows_text
+    document = stack.get("/topologies/trial/history/4")
     assert document["sources"]["nodes/br-a"] == "t.yaml:5"
 
     with stack.http() as http:
@@ -65,19 +67,19 @@ def test_the_text_follows_applies_other_writes_and_rollbacks(stack: Stack, tmp_p
     view = stored(stack)
     assert (view["original"], view["file"]) == (True, "t.yaml")
     assert view["text"] == text.replace("[80]", "[8443]")
-    assert stored(stack, generation=1)["text"] == text
+    assert stored(stack, generation=4)["text"] == text
 
     stack.cli("destroy", "trial", "--yes")
-    stack.cli("rollback", "trial", "--to", "1", "--yes")
-    assert (stored(stack)["text"], stored(stack)["generation"]) == (text, 4)
+    stack.cli("rollback", "trial", "--to", "4", "--yes")
+    assert (stored(stack)["text"], stored(stack)["generation"]) == (text, 7)
     with stack.http() as http:
         assert "Ticket" not in http.get("/topologies/trial:text").raise_for_status().text
 
     put(stack, json=document | {"sources": document["sources"] | {"nodes/br-a": "t.yaml:9"}})
     view = stored(stack)
-    assert (view["text"], view["generation"], view["lines"]["t.yaml:9"]) == (text, 4, 5)
+    assert (view["text"], view["generation"], view["lines"]["t.yaml:9"]) == (text, 7, 5)
     (stack.state_dir / "text.key").unlink()
-    view = stored(stack, generation=1)
+    view = stored(stack, generation=4)
     assert (view["original"], view["file"]) == (False, "trial.generated.yaml")
     assert "does not have the key" in view["reason"]
     assert "br-a:" in view["text"].splitlines()[view["lines"]["t.yaml:5"] - 1]
@@ -145,6 +147,8 @@ def test_no_client_undoes_an_added_rule_unless_it_is_told_to(stack: Stack, tmp_p
     assert stack.call("apply", str(file), "--yes").returncode == 1
     stack.cli("apply", str(file), "--yes", "--overwrite")
     stack.cli("rollback", "trial", "--yes")
+    assert stack.call("apply", str(file), "--yes").returncode == 1, "the rollback has brought the edits back"
+    stack.cli("apply", str(file), "--yes", "--overwrite")
     stack.cli("apply", str(file), "--yes")
 
 
