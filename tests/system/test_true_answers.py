@@ -60,6 +60,7 @@ def test_the_answers_agree_with_the_packets_of_many_changes(surrounded, tmp_path
         trial.delete_rules_without_effect()
         trial.forward()
         trial.disturb()
+        trial.mirror()
         trial.leak()
         destroy_all(surrounded)
         print(f"after seed {seed}: {dict(total.counts)}", flush=True)

@@ -1,4 +1,4 @@
-"""Add a stopped endpoint, a lost virtual IP or rules for the way out to a random topology."""
+"""Add a stopped endpoint, a lost virtual IP, mirrors or rules for the way out to a random topology."""
 
 from __future__ import annotations
 
@@ -70,6 +70,21 @@ def with_outbound_rules(document: Document, random: Random, protocol: str) -> Do
             ]
 
     return _edit(document, random, add_rules)
+
+
+def with_mirrors(document: Document, random: Random) -> Document:
+    """Return a copy in which a sensor gets the traffic of most endpoints, often over the same links."""
+
+    def add_mirrors(draft: Draft) -> None:
+        nodes = draft.document["nodes"]
+        for name, interface in list_interfaces(draft.document).items():
+            if nodes[name]["bridge"] in draft.list_bridges() and draft.random.random() < 0.7:
+                direction = draft.random.choice(("in", "out", "both"))
+                interface["mirror"] = {"to": "sensor:eth0", "direction": direction, "cross_tenant": True}
+        draft.document["networks"]["copies"] = {"tenant": "site", "subnets": []}
+        draft.add_endpoint("sensor", "copies", 0, draft.choose_bridge())
+
+    return _edit(document, random, add_mirrors)
 
 
 def with_virtual_ip(document: Document, random: Random) -> Document:

@@ -30,7 +30,7 @@ LEFT_OUT = {
     "It concerns only DHCP clients or lookups, and the namespaces have fixed addresses.": """
         ClientDhcp.* DhcpRoute.* Interface.dhcp Dhcp.boot_* Dhcp.options Dhcp.lease_time Dhcp.default_route
         Dhcp.address Dhcp.gateway Dhcp.domain Dhcp.search Dhcp.forward Dhcp.ntp Dhcp.routes""",
-    "It copies packets, and the answers are not about copies.": "Topology.sflow Sflow.* Mirror.* *.mirror",
+    "It samples packets without any flow.": "Topology.sflow Sflow.*",
     "The product writes it, for automatic addresses or for a router with `through_host`.": """
         Interface.chosen Uplink.through_host RouterRoute.through_host""",
     "It numbers the ports of a controller's bridge, and the test's controller names no port.": "Link.ofports",

@@ -170,6 +170,17 @@ class Trial:
         self._tell("after the disturbances")
         self._apply()
 
+    def mirror(self) -> None:
+        """Judge `trace` and `verify` while the switches also send copies to a sensor."""
+        document = disturbances.with_mirrors(self._document, Random(f"mirrors {self._seed}"))
+        self._apply_for_a_while("with mirrors", document)
+        probed = probe(self._document, self._protocol, self._list_packets(), self._answers.list_waiting)
+        self._trace(probed, [])
+        differences = self._stack.get("/topologies/random:verify")["differences"]
+        self.tally.judge("verify", not differences, f"finds differences: {differences[:2]}")
+        self._tell("after the mirrors")
+        self._apply()
+
     def trace(self) -> None:
         self._trace(self._probed, self._changed)
 

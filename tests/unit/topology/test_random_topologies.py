@@ -6,6 +6,7 @@ import copy
 from collections.abc import Iterator
 from fnmatch import filter as matching
 
+from tests.support.differential.disturbances import with_mirrors
 from tests.support.differential.draft import Document, Draft
 from tests.support.differential.edits.names import NAME_EDITS
 from tests.support.differential.forwarding import with_annex
@@ -21,6 +22,7 @@ def list_edited_documents() -> Iterator[Document]:
             edit(draft)
             yield draft.document
         yield with_annex(generator.document, generator.random, any_source=True)
+        yield with_mirrors(generator.document, generator.random)
 
 
 def test_each_key_is_generated_or_has_a_reason_why_not():
