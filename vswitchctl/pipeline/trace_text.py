@@ -134,7 +134,7 @@ class Output(NamedTuple):
     """A copy of the traced packet that leaves a bridge.
 
     `vid` is the VLAN ID, or None for an untagged frame. `step` is the index of the trace step that sent the
-    copy. `vni` is the tunnel ID, or 0 if no flow has set a tunnel ID. `is_mirrored` marks a copy for a sensor.
+    copy. `vni` is the tunnel ID, or 0 if no flow has set a tunnel ID. A sensor's copy `is_mirrored`.
     """
 
     bridge: str
