@@ -9,7 +9,7 @@ growth  The CPU time on the larger site, divided by that on the usual one. `outp
 
 A task is marked if it grows more than 1.2 times as much as both the site and its output, or if it needs more
 than two seconds on the usual site. A marked task runs up to three times, and its cheapest run counts, because
-the daemon and the switch also work by themselves.
+the daemon and the switch also work by themselves. A command that a stated limit refuses is only named.
 """
 
 from __future__ import annotations
@@ -59,6 +59,10 @@ for port in range(2000, 2000 + int(sys.argv[1])):
     sender.sendto(b"x", ("10.1.0.11", port))
     time.sleep(0.0005)
 """
+
+
+class PastLimit(RuntimeError):
+    """A command has refused a site that exceeds one of the product's limits."""
 
 
 class Output(NamedTuple):
@@ -136,7 +140,9 @@ def run_command(line: str) -> Output:
         size = output.seek(0, os.SEEK_END)
         if process.returncode not in ((0, 2) if line.startswith("plan") else (0,)):
             output.seek(max(0, size - 2000))
-            raise RuntimeError(f"vswitchctl {line} failed:\n{output.read().decode(errors='replace')}")
+            text = output.read().decode(errors="replace")
+            error = PastLimit if "but the limit is" in text else RuntimeError
+            raise error(f"vswitchctl {line} failed:\n{text}")
     return Output(size, peak_kb)
 
 
@@ -280,7 +286,11 @@ def measure_site(shape: Shape, pattern: str, is_doubtful: Callable[[str, Cost], 
         for steps in site.list_tasks():
             if not any(re.search(pattern, name) for name in steps):
                 continue
-            best = site.measure(steps)
+            try:
+                best = site.measure(steps)
+            except PastLimit as error:
+                print(error, flush=True)
+                continue
             for _ in range(ROUNDS - 1):
                 if any(is_doubtful(name, cost) for name, cost in best.items()):
                     time.sleep(CACHE_SECONDS)
@@ -296,7 +306,7 @@ def compare_sizes(shape: Shape, factor: int, pattern: str) -> list[Row]:
         return Row(name, usual[name], cost, factor).excess > MAX_EXCESS
 
     large = measure_site(shape.times(factor), pattern, grows_too_much)
-    rows = [Row(name, usual[name], large[name], factor) for name in usual]
+    rows = [Row(name, usual[name], large[name], factor) for name in large]
     return sorted(rows, key=lambda row: row.badness, reverse=True)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 import httpx
 import pytest
@@ -105,3 +106,27 @@ def test_a_plain_request_stops_with_its_client(mesh: Stack) -> None:
 
     until(leave_during_traces, "the daemon has begun to trace")
     until(lambda: count_commands_for_a_while(mesh) < 5, "the traces have stopped", 10)
+
+
+def test_a_matrix_that_would_fill_gigabytes_is_refused_but_its_rows_are_not(
+    shared: Stack, tmp_path: Path
+) -> None:
+    acls = {}
+    nodes: dict[str, object] = {"vl-br": {"kind": "bridge"}}
+    for number in range(150):
+        ports = list(range(20 * number + 1, 20 * number + 20, 2))
+        acls[f"a{number}"] = [
+            {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [port]} for port in ports
+        ]
+        interface = {"network": "lan", "ip": f"10.1.0.{number + 10}/24", "acls": f"a{number}"}
+        nodes[f"vl-n{number}"] = {"kind": "namespace", "bridge": "vl-br", "interfaces": {"eth0": interface}}
+    file = tmp_path / "varied.yaml"
+    networks = {"lan": {"subnets": "10.1.0.0/24"}}
+    file.write_text(yaml.safe_dump({"name": "varied", "networks": networks, "acls": acls, "nodes": nodes}))
+    shared.apply(file)
+
+    refused = shared.call("verify", "varied")
+    assert refused.returncode == 1
+    assert "but the limit is 20,000,000" in refused.stderr and "--from" in refused.stderr
+    shared.cli("verify", "varied", "--from", "vl-n0", "--limit", "50")
+    shared.cli("destroy", "varied", "--yes")

@@ -70,7 +70,12 @@ from vswitchctl.diagnostics.verification.unknowns import (
     controller_assumptions,
     find_unknowns,
 )
-from vswitchctl.diagnostics.verification.view import expectation_views, line_of, matrix_views
+from vswitchctl.diagnostics.verification.view import (
+    expectation_views,
+    line_of,
+    matrix_views,
+    refuse_large_matrix,
+)
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.model.identifiers import split_end
@@ -202,6 +207,7 @@ class VerifyService:
         )
         sources = select_endpoints(expectations, request.source)
         targets = select_endpoints(expectations, request.to)
+        refuse_large_matrix(expectations, sources, targets)
         for _ in _at_intervals(_predict(expectations, sources, targets)):
             yield VerifyProgress(done=0, total=0)
         sample = choose_sample(expectations, sources, targets, request.limit)

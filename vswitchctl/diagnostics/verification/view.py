@@ -9,6 +9,7 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.undecided_pairs import known_verdicts
+from vswitchctl.errors import UserError
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
 from vswitchctl.runtime.grouping import group_by
@@ -99,6 +100,21 @@ def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
     If the rule's line is unknown, return the line of its parent object, such as the ACL.
     """
     return stored.sources.get(f"{entity}/{rule}") or stored.sources.get(entity)
+
+
+MAX_VERDICTS = 20_000_000
+"""A matrix has a verdict for each pair of groups and each kind of traffic. This many can fill gigabytes."""
+
+
+def refuse_large_matrix(expectations: Expectations, sources: Iterable[str], targets: Iterable[str]) -> None:
+    pairs = len(expectations.by_class(sources)) * len(expectations.by_class(targets))
+    kinds = len(expectations.traffic)
+    if pairs * kinds > MAX_VERDICTS:
+        raise UserError(
+            f"the matrix would have {pairs * kinds:,} verdicts, for {pairs:,} pairs of endpoint groups and "
+            f"{kinds:,} kinds of traffic, but the limit is {MAX_VERDICTS:,}",
+            "verify one tenant or one network at a time, with --from",
+        )
 
 
 def matrix_views(
