@@ -40,6 +40,7 @@ from scripts.bench.helpers.every_task import MAY_BE_SLOW, THEN
 from scripts.bench.helpers.seeded_site import NEXT_HOP, UPLINK, Shape
 from scripts.bench.helpers.usage import cpu_seconds, resident_kb
 from vswitchctl.client import Client
+from vswitchctl.drivers.syscalls import pidfd_open
 
 VSWITCHCTL = str(Path(sys.executable).with_name("vswitchctl"))
 API_ADDRESS = "127.0.0.1:8443"
@@ -124,7 +125,7 @@ def reset_peak_memory(pid: int) -> None:
 def watch_peak_memory(pid: int) -> int:
     """Wait until a process ends. The peak that wait4(2) reports would include the memory of its parent."""
     peak_kb = 0
-    with os.fdopen(os.pidfd_open(pid), "rb") as process:
+    with os.fdopen(pidfd_open(pid), "rb") as process:
         while not select.select([process], [], [], 0.02)[0]:
             with suppress(StopIteration):  # The process has just ended.
                 peak_kb = resident_kb(pid, "VmHWM")

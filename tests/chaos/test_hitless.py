@@ -23,6 +23,7 @@ from tests.support.paths import ROOT
 from tests.support.traffic.pings import until_addressed
 from tests.support.traffic.stream import End, Result, streaming
 from tests.support.waiting import until
+from vswitchctl.drivers.syscalls import pidfd_open
 
 NAME = "hitless"
 HITLESS = """
@@ -146,7 +147,7 @@ def upgrade(stack: Stack, file: Path) -> None:
     version = other / "vswitchctl" / "__init__.py"
     version.write_text(re.sub(r'__version__ = ".*"', '__version__ = "99.0.0"', version.read_text()))
     pid = stack.daemon_pid()
-    handle = os.pidfd_open(pid)
+    handle = pidfd_open(pid)
     os.kill(pid, signal.SIGTERM)
     until(lambda: ended(handle), "the old daemon has ended")
     os.close(handle)
@@ -180,7 +181,7 @@ def sessions(stack: Stack) -> list[tuple[str, socket.socket]]:
     """The daemon's own sockets that lead to a bridge's management socket."""
     libc = ctypes.CDLL(None, use_errno=True)
     pid = stack.daemon_pid()
-    handle = os.pidfd_open(pid)
+    handle = pidfd_open(pid)
     found = []
     for descriptor in Path(f"/proc/{pid}/fd").iterdir():
         try:

@@ -66,6 +66,14 @@ def test_a_write_that_is_cancelled_after_it_was_stored_succeeds_once(link, unluc
     assert unlucky.write_policy("l", PolicyChange("acls", "web", None)).generation == 3
 
 
+def test_the_outcome_of_a_cancelled_write_is_unknown_until_the_server_reports_it(link, connect, other):
+    unlucky = connect(remote=link.remote, timeout=scaled(1))
+    link.cancel_delayed_request()
+    with pytest.raises(Unreachable, match="It is unknown whether the change was stored"):
+        unlucky.write_policy("l", acl("web", 2))
+    assert link.deliver() == [True]
+
+
 def test_a_destroy_whose_reply_is_lost_spares_the_next_topology_of_that_name(link, unlucky, other):
     link.lose_reply(lambda: other.write(lans("l", "new"), {}))
     unlucky.delete("l")

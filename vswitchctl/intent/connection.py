@@ -409,13 +409,11 @@ class IntentConnection(Client):
 
         Temporary errors are returned, so that the caller can retry. Permanent errors are raised.
         """
-        if txn.commit() != txn.ERROR:  # For a finished transaction, `commit` only returns the status.
-            return ApplyError("another client changed the intent database at the same time", "try again")
         try:
             error = json.loads(txn.get_error())
         except ValueError:
-            # The server has cancelled the request, as a relay does that loses its member after forwarding it
-            # (`ovsdb_txn_forward_cancel` in ovsdb/transaction-forward.c). The ovs library keeps no details.
+            # The ovs library gives neither a conflict nor a cancelled request any details. A relay that loses
+            # its member cancels what it has forwarded (`ovsdb_txn_forward_cancel` in transaction-forward.c).
             return self.unreachable(MAYBE_STORED)
         reason = f"{error.get('error')}: {error.get('details', '')}"
         # This error comes from role-based access control. See RBAC in ovsdb-server(1).

@@ -56,7 +56,7 @@ def install(directory: Path = STATIC_DIRECTORY, workspace: Path | None = None) -
         project = workspace or Path(temporary)
         output = Path(temporary) / "static"
         prepare(project, with_tools=workspace is not None)
-        _run(["node", "build.mjs", str(output)], project, "check that 'node --version' prints 18 or later")
+        _run(["node", "build.mjs", str(output)], project, "check that 'node --version' prints 26 or later")
         try:
             _publish(output, directory, checksum)
         except OSError as error:

@@ -178,5 +178,4 @@ TABLE = {
     "POST /tokens": Ask("/tokens", A, 201, body={"role": "viewer"}),
     "DELETE /tokens/{token}": Ask("/tokens/none", A, 404),
     "GET /openapi.json": Ask("/openapi.json", V, tenant=200),
-    "HEAD /openapi.json": Ask("/openapi.json", V, tenant=200),
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import functools
 import os
+import tempfile
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -78,7 +79,7 @@ def compile_filter(default_action: int, rules: Iterable[Rule]) -> bytes:
             action = ctypes.c_uint32(rule.action)
             result = library.seccomp_rule_add_array(context, action, number, len(conditions), conditions)
             assert result == 0, f"libseccomp refuses a rule for {rule.call}: {os.strerror(-result)}"
-        with os.fdopen(os.memfd_create("filter"), "rb") as file:
+        with tempfile.TemporaryFile() as file:
             result = library.seccomp_export_bpf(context, file.fileno())
             assert result == 0, f"libseccomp cannot export the filter: {os.strerror(-result)}"
             file.seek(0)

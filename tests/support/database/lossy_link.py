@@ -57,6 +57,15 @@ class LossyLink:
 
         self._intercept = intercept
 
+    def cancel_delayed_request(self) -> None:
+        """Keep the transaction for `deliver`, and reply with the error of a relay that lost its member."""
+
+        def intercept(request: dict) -> bool:
+            self._delayed.append(request)
+            return True
+
+        self._intercept = intercept
+
     def delay_request(self, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Keep the transaction for `deliver`, call `meanwhile`, and then break the connection."""
 

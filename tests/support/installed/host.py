@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.support.installed.disk import Disk
+from vswitchctl.drivers.syscalls import pidfd_open, pidfd_send_signal
 
 BOOT = Path(__file__).with_name("boot.sh")
 
@@ -64,7 +65,7 @@ class Host:
             pid = output.readline()
             assert pid, f"{self.name} did not boot:\n{log.read_text()}"
             self.pid = int(pid)
-            self._pidfd = os.pidfd_open(self.pid)
+            self._pidfd = pidfd_open(self.pid)
             if self._plug_nics:
                 self._plug_nics(self)
             go_ahead.write("\n")
@@ -74,7 +75,7 @@ class Host:
         """Have systemd shut the host down, and boot the same disk again."""
         assert self._boot_script and self._pidfd is not None
         # SIGRTMIN+5 starts reboot.target: systemd(1). `systemctl reboot` could be killed before it returns.
-        signal.pidfd_send_signal(self._pidfd, signal.SIGRTMIN + 5)
+        pidfd_send_signal(self._pidfd, signal.SIGRTMIN + 5)
         self._boot_script.wait(COMMAND_TIMEOUT)
         self.power_off()
         self.boot()
@@ -83,7 +84,7 @@ class Host:
         """Kill all processes of the host. Its mounts, devices and cgroup disappear with them."""
         if self._pidfd is not None:
             with contextlib.suppress(ProcessLookupError):  # systemd has already ended after a shutdown.
-                signal.pidfd_send_signal(self._pidfd, signal.SIGKILL)
+                pidfd_send_signal(self._pidfd, signal.SIGKILL)
             os.close(self._pidfd)
             self._pidfd = None
         if self._boot_script:

@@ -14,7 +14,7 @@ def descend(depth):
 
 def work():
     while True:
-        descend(40)
+        descend(30)  # Python prints at most 100 frames, and each level has up to three.
 
 process.set_up(Settings())
 threading.Thread(target=work, daemon=True).start()

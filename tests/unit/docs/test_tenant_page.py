@@ -100,7 +100,7 @@ WITHOUT = {
         "POST /topologies/{topology}/nodes/{name}:plan",
         "POST /topologies/{topology}/nodes/{name}:plan-delete",
     ),
-    *("GET /connections/leaving", "GET /metrics", "GET /openapi.json", "HEAD /openapi.json"),
+    *("GET /connections/leaving", "GET /metrics", "GET /openapi.json"),
 }
 """Calls of a viewer that belong to another command, or to none."""
 

@@ -7,7 +7,6 @@ import re
 import sys
 import tomllib
 from importlib.metadata import distributions, packages_distributions
-from typing import NamedTuple
 
 import pytest
 from packaging.markers import Environment, Marker, default_environment
@@ -18,24 +17,18 @@ from tests.support.paths import ROOT
 
 RUNNING, TESTING = "requirements.txt", "requirements/test.txt"
 PACKAGES = {"vswitchctl", "openflow_apps"}
-SUPPORTED = ("3.11", "3.12", "3.13", "3.14")
+SUPPORTED = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PIN = re.compile(r"(?P<name>[a-z0-9][a-z0-9._-]*)==(?P<version>\S+)(?: ; (?P<marker>[^\\]+))? \\")
 HASH = re.compile(r" {4}--hash=sha256:[0-9a-f]{64}( \\)?")
 
 
-class Pin(NamedTuple):
-    version: str
-    marker: Marker | None
-
-    def holds(self, environment: Environment) -> bool:
-        return self.marker is None or self.marker.evaluate(dict(environment))
-
-
-def pins(file: str) -> dict[str, Pin]:
+def pins(file: str, environment: Environment | None = None) -> dict[str, str]:
+    """Return the locked versions for an environment, by default this one."""
     found = [match for line in (ROOT / file).read_text().splitlines() if (match := PIN.fullmatch(line))]
     return {
-        canonicalize_name(pin["name"]): Pin(pin["version"], Marker(pin["marker"]) if pin["marker"] else None)
+        canonicalize_name(pin["name"]): pin["version"]
         for pin in found
+        if not pin["marker"] or Marker(pin["marker"]).evaluate(environment)
     }
 
 
@@ -100,22 +93,22 @@ def test_every_dependency_is_in_the_lock() -> None:
         locked = pins(file)
         for requirement in map(Requirement, requirements):
             pin = locked.get(canonicalize_name(requirement.name))
-            assert pin and requirement.specifier.contains(pin.version), f"{file}: {requirement}"
+            assert pin and requirement.specifier.contains(pin), f"{file}: {requirement}"
 
 
 @pytest.mark.parametrize("version", SUPPORTED)
 @pytest.mark.parametrize("file", [RUNNING, TESTING])
 def test_what_a_package_wants_on_any_supported_python_is_in_the_lock(file: str, version: str) -> None:
     """Judged by what the installed packages say of themselves; pip refuses a lock that lacks one of these."""
-    locked, environment = pins(file), python(version)
+    environment = python(version)
+    locked = pins(file, environment)
     installed = {canonicalize_name(package.name): package for package in distributions()}
     absent = {
         f"{requirement}, by {name}"
-        for name, pin in locked.items()
-        if name in installed and pin.holds(environment)
+        for name in locked.keys() & installed.keys()
         for requirement in map(Requirement, installed[name].requires or ())
         if not requirement.marker or requirement.marker.evaluate({**environment, "extra": ""})
-        if not (wanted := locked.get(canonicalize_name(requirement.name))) or not wanted.holds(environment)
+        if canonicalize_name(requirement.name) not in locked
     }
     assert not absent
     assert len(locked.keys() & installed.keys()) > 50

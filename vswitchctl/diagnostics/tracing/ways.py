@@ -75,12 +75,13 @@ class Report:
         leg = self.leg
         packet = leg.sent.packet
         fields = self._describe_switching() if leg.walk.steps else self._describe_without_flows()
+        fields.setdefault("conditions", leg.conditions)
         return TracedPath(
             packet=flow_text(packet.fields if packet.has_route else without_keys(packet.fields, ["dl_dst"])),
             sender=leg.sent.sender.end if leg.named_sender else None,
             verdict=leg.verdict,
             sentence="; ".join([self.claim, *self.remarks]),
-            **{"conditions": leg.conditions} | fields,
+            **fields,
         )
 
     def _describe_without_flows(self) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from ovs.db import idl
 from ovs.poller import POLLIN, Poller
 from ovsdbapp.backend.ovs_idl import connection
 
-from vswitchctl.drivers.ovsidl import Identity, QuickParser, adopt, use_poll, use_quick_rows
+from vswitchctl.drivers.ovsidl import Identity, QuickParser, adopt, use_quick_rows
 from vswitchctl.errors import Unreachable, VswitchctlError
 
 LOG = logging.getLogger(__name__)
@@ -44,7 +44,6 @@ class ReplicaIdl(QuickParser, connection.OvsdbIdl):  # type: ignore[misc]
 
         `max_bytes` limits how much data the server may send per connection. 0 means no limit.
         """
-        use_poll()
         use_quick_rows()
         schema.register_all()
         # The client need not connect to the Raft leader, because followers forward writes to the leader.

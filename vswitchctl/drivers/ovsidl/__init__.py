@@ -1,20 +1,17 @@
-"""Extend the OVSDB client of the library `ovs` with faster parsing, poll(2) support and stricter TLS."""
+"""Extend the OVSDB client of the library `ovs` with faster parsing and stricter TLS."""
 
 from vswitchctl.drivers.ovsidl.decoded_rows import read_decoded
 from vswitchctl.drivers.ovsidl.jsonrpc import adopt
-from vswitchctl.drivers.ovsidl.poll import Poll, use_poll
 from vswitchctl.drivers.ovsidl.rows import QuickParser, read_columns, read_references, use_quick_rows
 from vswitchctl.drivers.ovsidl.tls import CERTIFICATE_REMEDY, Identity
 
 __all__ = [
     "CERTIFICATE_REMEDY",
     "Identity",
-    "Poll",
     "QuickParser",
     "adopt",
     "read_columns",
     "read_decoded",
     "read_references",
-    "use_poll",
     "use_quick_rows",
 ]

@@ -358,10 +358,11 @@ class QuickParser:
     def _Idl__add_default(self, table: Any, row_update: Any) -> None:
         """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""
 
-    def _Idl__apply_diff(self, table: Any, row: Any, row_diff: Any) -> dict[str, Any]:
-        """Change sets and maps without converting their other elements, and return the changed columns.
+    def _apply_diff(self, table: Any, row: Any, row_diff: Any) -> tuple[dict[str, Any], bool]:
+        """Change sets and maps without converting their other elements.
 
-        Unlike the library's result, this one lacks the old values of sets and maps.
+        Return the changed columns, and whether there are any. Unlike the library's result, this one lacks the
+        old values of sets and maps.
         """
         applied: dict[str, Any] = {}
         for name, diff in row_diff.items():
@@ -369,8 +370,8 @@ class QuickParser:
                 with suppress(error.Error):  # The library reports an invalid value below.
                     row._data.apply_diff(name, Datum.from_json(table.kinds[name], diff))
                     applied[name] = None
-        others = super()._Idl__apply_diff(table, row, without_keys(row_diff, applied))  # type: ignore[misc]
-        return {**applied, **others}
+        others, is_changed = super()._apply_diff(table, row, without_keys(row_diff, applied))  # type: ignore[misc]
+        return {**applied, **others}, is_changed or bool(applied)
 
     def _Idl__row_update(self, table: Any, row: Any, row_json: Any) -> bool:
         """Let the library apply a change to an existing row, but store a new row without parsing it."""

@@ -35,9 +35,9 @@ export function Canvas(props: Props) {
   const { label, scene, marks, selected, fitKey, showsLoad, onSelect, onToggle, children } = props;
   const svg = useRef<SVGSVGElement>(null);
   const layer = useRef<SVGGElement>(null);
-  const viewport = useRef<Viewport>();
+  const viewport = useRef<Viewport>(undefined);
   const clicked = useRef("");
-  const anchor = useRef<{ id: string; center: Point }>();
+  const anchor = useRef<{ id: string; center: Point }>(undefined);
   const [size, setSize] = useState<Size>();
   const [selectedSide, setSelectedSide] = useState("left");
   const arrange = useMemo(() => prepareLayout(scene), [scene, fontRevision.value, isPhone.value]);
