@@ -128,15 +128,15 @@ class FlowPass:
         """
         self._set_targets(desired, {*existing, *bridges})
         self._recheck_lost_zones()
-        for bridge in bridges:
-            if bridge in self._controlled:
-                continue
-            try:
-                self._update_meters(bridge)
-                self._update_groups(bridge)
-                self._update_flows(bridge)
-            except RetryableError:  # The regular flow update retries later and reports any error.
-                self._previous_flows.pop(bridge, None)
+        ask_bridges(self._try_update_bridge, [bridge for bridge in bridges if bridge not in self._controlled])
+
+    def _try_update_bridge(self, bridge: str) -> None:
+        try:
+            self._update_meters(bridge)
+            self._update_groups(bridge)
+            self._update_flows(bridge)
+        except RetryableError:  # The regular flow update retries later and reports any error.
+            self._previous_flows.pop(bridge, None)
 
     def switch_over(self, before: DesiredState, after: DesiredState) -> None:
         """Redirect the traffic of a migrated VM, before the pass has read the host.
