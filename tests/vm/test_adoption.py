@@ -77,3 +77,42 @@ def with_acl(text):
     document = yaml.safe_load(text)
     document["nodes"]["a1"]["interfaces"][A]["acls"] = "echo"
     return yaml.safe_dump(document) + ONLY_ECHO
+
+
+def start_vm_beside_lan0(host, stack):
+    """Start a VM in libvirt's bridge, create a second bridge, and return the VM's TAP device."""
+    _, nic = on_virbr0(host)
+    host.run("ip", "link", "add", "lan0", "up", "type", "bridge")
+    host.define("a1", nic)
+    host.virsh("start", "--paused", "a1")
+    until(lambda: "virbr0]" in stack.cli("import", "libvirt"), "the daemon has seen the VM")
+    return host.tap("a1", A)
+
+
+def test_a_tap_that_was_moved_by_hand_returns_to_that_bridge(host, stack):
+    tap = start_vm_beside_lan0(host, stack)
+    host.run("ip", "link", "set", tap, "master", "lan0")
+    until(lambda: "lan0]" in stack.cli("import", "libvirt"), "the daemon has seen the move")
+    file = host.directory / "t.yaml"
+    file.write_text(stack.cli("import", "libvirt", "--plug", "--name", "t"))
+    said = stack.call("apply", str(file), "--yes", "--wait")
+    assert said.returncode == 0, said.stderr
+    assert host.master(tap) == ""
+    stack.cli("destroy", "t", "--yes")
+    assert host.master(tap) == "lan0"
+    assert "out of Linux bridge 'lan0'" in " ".join((said.stdout + said.stderr).split())
+
+
+def test_a_declared_tap_that_is_moved_by_hand_returns_and_stays(host, stack):
+    tap = start_vm_beside_lan0(host, stack)
+    stack.apply_text(stack.cli("import", "libvirt", "--name", "t"))
+    host.run("ip", "link", "set", tap, "master", "lan0")
+
+    def is_back_and_released():
+        link = host.links()[tap]
+        return link.get("master") == "virbr0" and not link.get("ifalias")
+
+    until(is_back_and_released, "the daemon has put the TAP device back")
+    assert all(is_back_and_released() for _ in range(20))
+    stack.cli("destroy", "t", "--yes")
+    assert host.master(tap) == "virbr0"

@@ -36,7 +36,7 @@ def _find_awaited_vms(plan: HostPlan) -> defaultdict[str, set[str]]:
     names = defaultdict[str, set[str]](set)
     for vm in running_nics(topology, plan.domains) if awaited else ():
         if Owner(topology.name, vm.entity) in awaited:
-            names[vm.nic.bridge].add(vm.domain.name)
+            names[plan.taps.get(vm.nic.device) or vm.nic.bridge].add(vm.domain.name)
     return names
 
 

@@ -195,6 +195,7 @@ class Vif:
     - `interface_id` is the value for external_ids:iface-id in Open vSwitch.
     - `master` is the Linux bridge that the TAP is currently attached to, if any.
     - `linux_bridge` or `ovs_bridge` records the TAP's bridge and port settings before vswitchctl moved it.
+    - `marked_bridge` is the Linux bridge that the TAP's ownership mark names, if it has a mark.
     - `host_checksum` is true if the VM may offload checksums to the host.
     - `mtu` is the MTU with which the VM starts, or 0 if unknown.
     - `has_default_mtu` is true if the NIC's XML sets no MTU.
@@ -224,6 +225,7 @@ class Vif:
     network: str | None = None
     unplugged: bool = False
     code: str = ""
+    marked_bridge: str = ""
 
     @property
     def xml_mtu(self) -> int | None:
