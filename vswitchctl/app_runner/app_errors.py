@@ -58,7 +58,7 @@ def _locate(error: Exception) -> str:
 
 
 def _explain_bad_syntax(problem: str) -> str:
-    if "'utf-8' codec" in problem:
+    if "utf-8" in problem.lower():  # The wording depends on the release of Python.
         return f"{problem}; save the file as UTF-8"
     return f"{problem}; correct the line, or if the file is for Python 2, {_CONVERT}"
 

@@ -216,6 +216,10 @@ def test_every_list_says_that_it_has_pages_and_lines(schema: dict[str, Any]) -> 
     }
 
 
+def test_the_names_of_replies_are_the_same_with_every_python(schema: dict[str, Any]) -> None:
+    assert {"ContentTooLarge", "UnprocessableContent"} <= schema["components"]["responses"].keys()
+
+
 def test_names_of_schemas_lead_somewhere(schema: dict[str, Any]) -> None:
     text = json.dumps(schema)
     for part in ("schemas", "responses"):

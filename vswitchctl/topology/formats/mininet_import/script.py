@@ -38,7 +38,7 @@ _GENERAL_REMEDY: Final = "check that it runs under Mininet, and write its own ar
 _EARLY_REMEDY: Final = (
     "if it first checks for a listening controller, root or arguments, provide those and import it again"
 )
-_WRONG_ENCODING: Final = re.compile(r"unicode error|source code.* null bytes")
+_WRONG_ENCODING: Final = re.compile(r"unicode error|Non-UTF-8|source code.* null bytes")
 _PYTHON_2_NAMES: Final = ("xrange", "raw_input", "unicode", "basestring", "long", "execfile")
 
 
