@@ -16,5 +16,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: sudo scripts/quickstart
-      - run: sudo scripts/test
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: .node-version
+      - run: sudo env PATH="$PATH" scripts/quickstart
+      - run: sudo env PATH="$PATH" scripts/test

@@ -3,10 +3,11 @@
 # A constraints file from the user's pip configuration could only contradict the lock.
 export PIP_CONSTRAINT=/dev/null PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_INPUT=1 PIP_ROOT_USER_ACTION=ignore
 
-# Print the interpreter of the release in .python-version, or the distribution's own if the system lacks that release.
-# A user's PATH is ignored, because sudo replaces it, and because a lab without root cannot read another user's home.
+# Print the interpreter of the release in .python-version, or the distribution's own if that release is not in PATH.
+# Python names its own file, because PATH may have only a link, or a shim of pyenv.
 choose_python() {
-    PATH=/usr/local/bin:/usr/bin command -v "python$(<.python-version)" || echo /usr/bin/python3
+    "python$(<.python-version)" -c 'import ensurepip, os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null ||
+        echo /usr/bin/python3
 }
 
 # A lock lists every library, so pip has nothing to resolve. If it tried, Debian 12's pip would take a requirement with
