@@ -14,8 +14,6 @@ from tests.support.daemon.web_ui import page_of
 from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.both_datapaths
-
 SITE = """\
 name: shop
 networks:
@@ -70,6 +68,7 @@ def test_the_rows_of_a_forward_lead_to_their_paths_and_outlive_the_visit(
             page.go_back()
 
 
+@pytest.mark.both_datapaths  # The test above cannot, because Chromium crashes User Mode Linux.
 def test_each_row_names_a_trace_that_has_its_verdict(shop: Stack) -> None:
     found = {}
 

@@ -197,7 +197,7 @@ def test_a_joined_vm_keeps_its_acls_when_it_gets_a_fixed_address(office: Office,
     show_path(page, "app", "web1", protocol="tcp", port=ECHO_PORT)
     button(page, "Allow this traffic").click()
     expect(page.get_by_role("dialog")).to_contain_text(
-        "every VM of port group web/default, db1:eth0 and db2:eth0"
+        "db1:eth0, db2:eth0 and every VM of port group web/default"
     )
     submit_form(page, {})
     office.text = office.run("vswitchctl export office")
