@@ -122,11 +122,28 @@ def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
                 assert lab.active_hosts() == ["hv3"]
 
 
+PIDFD_FUNCTIONS = """
+import ctypes, os, signal
+
+def _call(*arguments):
+    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
+
+vars(os).setdefault("pidfd_open", lambda pid: _call(434, pid, 0))
+vars(signal).setdefault("pidfd_send_signal", lambda descriptor, number: _call(424, descriptor, number, 0, 0))
+"""
+"""The first release needs these functions, which some builds of Python lack. See drivers/syscalls.py."""
+
+
 @pytest.mark.alone
 def test_a_host_that_is_too_old_is_named_and_loses_no_packet_and_nothing_stored(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     release = str(installed(tmp_path, FIRST_RELEASE.commit))
+    with Path(release, "vswitchctl/__init__.py").open("a") as package:
+        package.write(PIDFD_FUNCTIONS)
     file = tmp_path / "three-hosts.yaml"
     file.write_bytes((TOPOLOGIES / "three-hosts.yaml").read_bytes())
     lab, former = Lab(file), ("env", f"PYTHONPATH={release}", "vswitchctl")
