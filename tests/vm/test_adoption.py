@@ -11,6 +11,7 @@ from tests.support.installed.sockets import assert_echoes, connect
 from tests.support.vms.hypervisor import Nic
 from tests.support.vms.libvirt_networks import NAT, A, start_network
 from tests.support.waiting import until
+from vswitchctl.runtime.time_scale import scaled
 
 GUEST, ECHO_PORT, HTTP_PORT = "10.1.0.1", 7, 80
 ONLY_ECHO = "acls: {echo: [{direction: in, action: allow, protocol: tcp, ports: [7]}]}\n"
@@ -45,7 +46,7 @@ def test_a_vm_keeps_its_connections_and_gets_its_acl(host, stack, prepare, datap
         assert_echoes(connection, "a segment that needs a checksum")
         assert host.links()[bridge]["address"] == mac
         host.run("ip", "link", "set", host.tap("a1", A), "mtu", "1400")
-        assert host.succeeds("ping", "-c1", "-w5", "-Mdo", "-s1472", GUEST)
+        assert host.succeeds("ping", "-c1", f"-w{scaled(5):.0f}", "-Mdo", "-s1472", GUEST)
         assert "larger than" not in stack.call("status").stdout
         host.run("ip", "link", "set", host.tap("a1", A), "mtu", "1500")
 

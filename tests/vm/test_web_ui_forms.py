@@ -98,7 +98,8 @@ def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
         effects = preview(page).locator(".plan-traffic li")
         expect(effects.first).to_contain_text("gained")
         expect(effects.filter(has_text="lost")).to_have_count(0)
-        expect(page.locator(".plan-hidden")).to_contain_text("only if the new subnet is in use outside")
+        folded = page.locator("details", has_text="only if the new subnet is in use outside")
+        expect(folded.locator(".plan-hidden")).to_contain_text("to outside (10.9.0.0/24)")
         apply_and_keep(page)
         until(lambda: "more" in host.virsh("net-list"), "libvirt has the second network too")
 
