@@ -131,7 +131,7 @@ def _call(*arguments):
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return result
 
-vars(os).setdefault("pidfd_open", lambda pid: _call(434, pid, 0))
+vars(os).setdefault("pidfd_open", lambda pid, flags=0: _call(434, pid, flags))
 vars(signal).setdefault("pidfd_send_signal", lambda descriptor, number: _call(424, descriptor, number, 0, 0))
 """
 """The first release needs these functions, which some builds of Python lack. See drivers/syscalls.py."""
