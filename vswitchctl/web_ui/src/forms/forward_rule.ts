@@ -55,6 +55,8 @@ export function askForwardRules(form: Form, former?: ForwardQuery, next?: Forwar
     listSome(places.map(({ acl, ports }) => `${forward?.protocol} ${ports} in ACL ${acl}`));
   warnOfUnguarded(form, wanted, "the target port");
 
+  // A change of only the description must not open the port unless the user asks for that.
+  const isSame = JSON.stringify(former) === JSON.stringify(next);
   const additions = form.offer(
     "rule",
     "Allow this port from the outside",
@@ -68,7 +70,7 @@ export function askForwardRules(form: Form, former?: ForwardQuery, next?: Forwar
         value: { direction: "in", action: "allow", ...match },
       };
     }),
-    !missing.some(({ overrides }) => overrides),
+    !isSame && !missing.some(({ overrides }) => overrides),
   );
   if (additions.length) for (const { acl } of missing) warnOfSharing(form, acl);
 

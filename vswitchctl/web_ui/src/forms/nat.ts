@@ -112,8 +112,7 @@ function askForward(forward: Entry, router: string): FileEdit[] {
   const former = queryOf(forward, router);
   const to = askTargets(forward, router, ports);
   const next = { router, to, port: ports, protocol, replaces: former?.replaces } as ForwardQuery;
-  const isSame = JSON.stringify(former) === JSON.stringify(next);
-  const rules = isSame ? [] : askForwardRules(forward.form, former, next);
+  const rules = askForwardRules(forward.form, former, next);
   forward.ask("address", { label: "Outside address", placeholder: "that of the router", isNarrow: true });
   if (protocol !== "tcp") forward.drop("check");
   else
