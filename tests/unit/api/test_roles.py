@@ -90,9 +90,9 @@ def test_an_endpoint_without_a_line_would_be_noticed_and_is_closed_to_tenants() 
 
 
 @pytest.mark.ci  # It is too slow for the quick tier.
-@pytest.mark.parametrize("call", TABLE)
+@pytest.mark.parametrize("call", [*TABLE, "HEAD /openapi.json"])
 def test_each_caller_hears_what_the_table_says(callers: Callers, call: str) -> None:
-    ask = TABLE[call]
+    ask = TABLE[call.replace("HEAD ", "GET ")]
     method = call.split(maxsplit=1)[0]
     heard = {}
     for caller, client in callers.clients():

@@ -53,8 +53,7 @@ def test_every_route_refuses_an_unknown_parameter(root: httpx.Client) -> None:
         url, body = valid_request(root, call)
         answer = root.request(call.method, url.copy_add_param("nonsense", "1"), json=body)
         assert answer.status_code == 422, call
-        if call.method != "HEAD":
-            assert [finding["path"] for finding in answer.json()["findings"]] == ["query.nonsense"]
+        assert [finding["path"] for finding in answer.json()["findings"]] == ["query.nonsense"]
 
 
 def test_every_route_refuses_two_values_of_a_single_parameter(root: httpx.Client) -> None:
@@ -64,7 +63,7 @@ def test_every_route_refuses_two_values_of_a_single_parameter(root: httpx.Client
             repeated = url.copy_set_param(name, "1").copy_add_param(name, "2")
             answer = root.request(call.method, repeated, json=body)
             assert answer.status_code == 422, (call, name)
-            assert call.method == "HEAD" or f"'{name}' takes one value" in answer.json()["detail"]
+            assert f"'{name}' takes one value" in answer.json()["detail"]
     assert root.get("/flows?limit=1&limit=1&has=tcp_dst&has=nw_dst").status_code == 200
 
 
@@ -93,8 +92,7 @@ def test_every_route_refuses_an_unknown_field(root: httpx.Client) -> None:
             assert not is_filter or "'nonsense'" in answer.json()["detail"]
             continue
         assert answer.status_code == 422, call
-        if call.method != "HEAD":
-            assert answer.json()["detail"].endswith("has no field 'nonsense'"), call
+        assert answer.json()["detail"].endswith("has no field 'nonsense'"), call
 
 
 @pytest.mark.ci  # Building the OpenAPI document is too slow for the quick tier.
