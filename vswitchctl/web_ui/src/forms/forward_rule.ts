@@ -47,16 +47,17 @@ export function warnOfUnguarded(
 
 /** Offer the rules that the forward `next` lacks, and the deletion of those that only `former` needs. */
 export function askForwardRules(form: Form, former?: ForwardQuery, next?: ForwardQuery): FileEdit[] {
+  // An unchanged forward keeps its rules, and must not open the port unless the user asks for that.
+  const isSame = JSON.stringify(former) === JSON.stringify(next);
   const wanted = lookUpRules(form, "next", next);
+  const replaced = isSame ? undefined : lookUpRules(form, "former", former);
   const { missing = [], own: kept = [] } = wanted ?? {};
   const isKept = ({ acl, index }: Place) => kept.some((rule) => rule.acl === acl && rule.index === index);
-  const needless = lookUpRules(form, "former", former)?.own.filter((rule) => !isKept(rule)) ?? [];
+  const needless = replaced?.own.filter((rule) => !isKept(rule)) ?? [];
   const describe = (places: Place[], forward?: ForwardQuery) =>
     listSome(places.map(({ acl, ports }) => `${forward?.protocol} ${ports} in ACL ${acl}`));
   warnOfUnguarded(form, wanted, "the target port");
 
-  // A change of only the description must not open the port unless the user asks for that.
-  const isSame = JSON.stringify(former) === JSON.stringify(next);
   const additions = form.offer(
     "rule",
     "Allow this port from the outside",
