@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from vswitchctl.changes.traffic.difference import Difference
@@ -26,6 +27,7 @@ from vswitchctl.reachability.parties import count_pairs, find_pair
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.stations import Station
 from vswitchctl.runtime.differences import without_keys
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.outside_peer import LOCAL_RANGES
 
 _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
@@ -33,6 +35,7 @@ _OUTSIDE: Final = ROUTABLE - subnets(LOCAL_RANGES)
 MAX_INVOLVED: Final = 5
 
 _MERGED_FIELDS: Final = {"source", "to", "pairs", "involved", "ports", "absent_vm"}
+_unmerged_fields = attrgetter(*(TrafficChange.model_fields.keys() - _MERGED_FIELDS))
 
 _KIND_WORDS: Final = {
     AddressKind.PRIMARY: "",
@@ -312,25 +315,29 @@ def _describe_name(found: NameDifference) -> Line:
 
 def _merge(lines: Iterable[Line]) -> Iterable[Line]:
     """Merge the lines that differ only in their stations. An existing endpoint is the better example."""
-    merged: dict[object, Line] = {}
-    for line in sorted(lines, key=lambda line: line.is_future):
-        # A line about a DNS name has only one station, its sender.
-        names = zip(line.stations, (line.change.source, line.change.to), strict=False)
-        uplinks = tuple(name for station, name in names if station.port.is_uplink)
-        key = (*line.change.model_dump(exclude=_MERGED_FIELDS).values(), uplinks)
-        first = merged.setdefault(key, line)
-        are_few = first.change.involved and line.change.involved
-        involved = _if_few(first.change.involved + line.change.involved) if are_few else ()
-        ports = tuple(sorted({*first.change.ports, *line.change.ports}))  # The IP versions can differ.
-        if not first.change.ports or not line.change.ports:
-            ports = ()
-        absent_vm = first.change.absent_vm and line.change.absent_vm
-        first.change = first.change.model_copy(
-            update={"involved": involved, "ports": ports, "absent_vm": absent_vm}
-        )
-        if first.is_future != line.is_future:
-            first.change = first.change.model_copy(update={"later_vms": True})
-        elif first is not line:
-            first.change = first.change.model_copy(update={"pairs": first.change.pairs + line.change.pairs})
-            first.ending += line.ending
-    return merged.values()
+    alike = group_by(sorted(lines, key=lambda line: line.is_future), _without_stations)
+    return map(_join, alike.values())
+
+
+def _without_stations(line: Line) -> Hashable:
+    # A line about a DNS name has only one station, its sender.
+    names = zip(line.stations, (line.change.source, line.change.to), strict=False)
+    uplinks = tuple(name for station, name in names if station.port.is_uplink)
+    return _unmerged_fields(line.change), uplinks
+
+
+def _join(lines: list[Line]) -> Line:
+    first = lines[0]
+    counted = [line for line in lines if line.is_future == first.is_future]
+    involved = [line.change.involved for line in lines]
+    ports = [line.change.ports for line in lines]  # The IP versions can differ.
+    merged = {
+        "involved": _if_few(chain(*involved)) if all(involved) else (),
+        "ports": tuple(sorted(set(chain(*ports)))) if all(ports) else (),
+        "absent_vm": all(line.change.absent_vm for line in lines),
+        "later_vms": len(counted) < len(lines),
+        "pairs": sum(line.change.pairs for line in counted),
+    }
+    first.change = first.change.model_copy(update=merged)
+    first.ending = sum(line.ending for line in counted)
+    return first

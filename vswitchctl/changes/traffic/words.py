@@ -96,6 +96,7 @@ def _list_whole(some: Ranges, version: int) -> list[ServiceWords]:
     return [_ALL_TRAFFIC._replace(excepted=", ".join(missing))]
 
 
+@function_cache(maxsize=1024)
 def list_ports(some: Ranges) -> tuple[tuple[int, str, int, int], ...]:
     """Return the IP version, the protocol and the ends of each port range, or () if that is not all."""
     ports = []
