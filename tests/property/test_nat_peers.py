@@ -24,7 +24,8 @@ def list_edits(number: int) -> list[dict[str, object]]:
     """Return ways to set a tenant apart, each as the values for some paths. None removes a key."""
     name = f"t{number}"
     router = f"routers {name}"
-    next_router = f"routers t{number % 3 + 1}"
+    next_name = f"t{number % 3 + 1}"
+    next_router = f"routers {next_name}"
     interface = f"nodes {name}-1 interfaces eth0"
     default_route = {"to": "0.0.0.0/0", "via": NEXT_HOP}
     both_routes = [default_route, {"to": "::/0", "via": "2001:db8::1"}]
@@ -52,11 +53,22 @@ def list_edits(number: int) -> list[dict[str, object]]:
         f"{next_router} nat": None,
         f"{next_router} forwards": None,
     }
+    join_next_tenant = {
+        f"networks joined{number}": {
+            "tenant": next_name,
+            "subnets": f"10.{number}.1.0/24",
+            "gateway": f"10.{number}.1.1",
+        },
+        f"{router} networks": [name, f"joined{number}"],
+        f"{router} connects": [next_name],
+        f"acls {next_name}-a1": [deny_in | {"from": f"10.{number}.0.10"}, allow_in, allow_out],
+    }
     lan = {"kind": "uplink", "interface": f"lan{number}", "network": name, "bridge": "s1"}
     to_lan = {"to": f"172.16.{number}.0/24", "via": f"10.{number}.0.254"}
     return [
         *({f"acls {name}-a1": rules} for rules in acls),
         with_ipv6,
+        join_next_tenant,
         {f"{router} floating": None},
         without_pools | {f"{router} floating": {f"198.18.2.{number}": f"{name}-2"}},
         {f"{router} floating": {f"198.18.2.{number}": f"{name}-2"}},

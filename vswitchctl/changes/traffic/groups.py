@@ -30,6 +30,7 @@ from vswitchctl.reachability.parties import Party
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import FILTERED
 from vswitchctl.reachability.stations import Station
+from vswitchctl.topology.queries.routing import find_router
 
 FIRST_STATION: Final = EVERY_ADDRESS.edges[-1]
 """The IDs of the stations begin behind the last IPv6 address, so that one set can hold both kinds."""
@@ -142,6 +143,16 @@ class Group:
     def always_primary(self) -> Ranges:
         """Return the addresses that are primary whenever the stations exist."""
         return self.states[0].primary & self.states[-1].primary
+
+    @cached_property
+    def router_tenants(self) -> set[str]:
+        """Return the tenants that the router of the stations serves before or after the change."""
+        tenants = set[str]()
+        for state in self.states:
+            router = find_router(state.site.topology, state.port.network)
+            if router:
+                tenants.update((router.tenant, *router.connects))
+        return tenants
 
     def ids_of(self, state: GroupState, addresses: Ranges, hidden: Ranges) -> IdsByKind:
         """Return the IDs of some addresses by their kinds, without the `hidden` addresses."""
