@@ -28,12 +28,12 @@ from openflow_apps.routing.floating import (
     prefix_mask,
 )
 from openflow_apps.routing.next_hop import MAX_NEIGHBOURS
-from openflow_apps.switching.l2 import narrow_flood_part
+from openflow_apps.switching.l2 import collect_flood_ports, narrow_flood_part
 from openflow_apps.switching.learning import KNOWN, UNKNOWN
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.open_networks import OPEN_NETWORKS, OpenNetwork, Origin
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.model.switch import SERVICE, FloatingRange, PortLimits, Switch, SwitchNetwork, SwitchPort
+from vswitchctl.model.switch import SERVICE, FloatingRange, PortLimits, Switch, SwitchPort
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, clone, load, move, resubmit, set_field
 from vswitchctl.pipeline.app import BuiltFromParts, Part
@@ -249,15 +249,20 @@ def _has_only_declared_mac(port: SwitchPort) -> bool:
     return port.security is not None and len(port.security.sources) == 1
 
 
-def _flood_parts(network: SwitchNetwork, gateway: int, ports: Sequence[SwitchPort]) -> Iterator[Part]:
+def _flood_parts(networks: Sequence[OpenNetwork], switch: Switch) -> Iterator[Part]:
     """Keep notices away from endpoints, and so the routed packets for a MAC address that has aged out."""
-    to_switches = {port.ofport for port in ports if not port.endpoint}
-    without_clones = replace(network, apart=())  # A notice meets no endpoint's rate limit.
-    yield narrow_flood_part(NOTICES, without_clones, ports, to_switches, {})
-    if network.learns:
-        skipped = {port.ofport for port in ports if _has_only_declared_mac(port)}
-        routed: Match = {f.ETH_SRC: gateway, f.ETH_DST: (0, f.GROUP_BIT)}
-        yield narrow_flood_part(FLOOD, network, ports, set(network.flood) - skipped, routed)
+    ports = collect_flood_ports(switch.ports)
+    to_switches = {port.ofport for port in switch.ports if not port.endpoint}
+    skipped = {port.ofport for port in switch.ports if _has_only_declared_mac(port)}
+    gateways = {network.tag: network.gateway for network in networks}
+    for network in switch.networks:
+        if network.tag not in gateways:
+            continue
+        without_clones = replace(network, apart=())  # A notice meets no endpoint's rate limit.
+        yield narrow_flood_part(NOTICES, without_clones, ports, to_switches, {})
+        if network.learns:
+            routed: Match = {f.ETH_SRC: gateways[network.tag], f.ETH_DST: (0, f.GROUP_BIT)}
+            yield narrow_flood_part(FLOOD, network, ports, set(network.flood) - skipped, routed)
 
 
 def _storm_parts(networks: Sequence[OpenNetwork], ports: Sequence[SwitchPort]) -> Iterator[Part]:
@@ -307,6 +312,7 @@ class UndeclaredNeighbours(BuiltFromParts):
             return
         yield Part("disarming", (switch.owner,), _disarming_flows)
         yield from _storm_parts(networks, switch.ports)
+        yield from _flood_parts(networks, switch)
         learning = {network.tag for network in switch.networks if network.learns}
         yield from _unsecured_parts([one for one in networks if one.tag in learning], switch.ports)
         if any(network.policy.has_acls for network in networks):
@@ -321,7 +327,6 @@ class UndeclaredNeighbours(BuiltFromParts):
             settings = network._replace(macs=())
             yield Part(("lookup", tag), (settings, versions), _lookup_flows)
             yield Part(("gateway", tag), (settings,), _notice_flows)
-            yield from _flood_parts(switched[tag], network.gateway, switch.ports)
             if switched[tag].learns:
                 yield Part(("learning", tag), (network.owner, network.subnets, None), _learning_flows)
             for mac, owner in network.macs:

@@ -157,7 +157,7 @@ def _shared_flows(owner: Owner) -> Iterator[Flow]:
 
 
 @dataclass(frozen=True, slots=True)
-class _FloodPorts:
+class FloodPorts:
     """The ACL and rate limit settings of the switch ports that receive flooded frames.
 
     - `next_tables` maps each port to the OpenFlow table that handles its frames next.
@@ -169,14 +169,14 @@ class _FloodPorts:
     limited: frozenset[int]
     rejecting: frozenset[int]
 
-    def restricted_to(self, ports: Collection[int]) -> _FloodPorts:
+    def restricted_to(self, ports: Collection[int]) -> FloodPorts:
         """Return the flood settings of the given ports only."""
         next_tables = look_up_each(self.next_tables, ports)
-        return _FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
+        return FloodPorts(next_tables, self.limited.intersection(ports), self.rejecting.intersection(ports))
 
 
-def _collect_flood_ports(ports: Sequence[SwitchPort]) -> _FloodPorts:
-    return _FloodPorts(
+def collect_flood_ports(ports: Sequence[SwitchPort]) -> FloodPorts:
+    return FloodPorts(
         {port.ofport: _table_after_flood(port) for port in ports},
         frozenset(port.ofport for port in ports if port.limits is not None and port.limits.limits_to),
         frozenset(port.ofport for port in ports if port.acl is not None and port.acl.coverage.rejects_in),
@@ -214,14 +214,14 @@ def _copy_layout(next_table: Table) -> tuple[Layout, frozenset[str]]:
     return Layout((*load_port.parts, *resubmit(next_table).parts), ("port",)), load_port.sets
 
 
-def _network_flows(network: SwitchNetwork, flood_ports: _FloodPorts) -> Iterator[Flow]:
+def _network_flows(network: SwitchNetwork, flood_ports: FloodPorts) -> Iterator[Flow]:
     if network.learns:
         yield _LOOKUP_UNKNOWN(cookie(network.owner), network=network.tag)
     yield from _flooding(FLOOD, network, flood_ports, {})
 
 
 def narrow_flood_part(
-    table: Table, network: SwitchNetwork, ports: Sequence[SwitchPort], receivers: Set[int], frames: Match
+    table: Table, network: SwitchNetwork, ports: FloodPorts, receivers: Set[int], frames: Match
 ) -> Part:
     """Return the part that floods the matching `frames` of a table only to the ports among `receivers`."""
 
@@ -230,13 +230,11 @@ def narrow_flood_part(
 
     split = tuple((mesh, narrow(numbers)) for mesh, numbers in network.split if mesh != SERVICE)
     narrowed = replace(network, flood=narrow(network.flood), split=split)
-    flood_ports = _collect_flood_ports([port for port in ports if port.ofport in narrowed.flood])
+    flood_ports = ports.restricted_to(narrowed.flood)
     return Part((table.name, network.tag), (table, narrowed, flood_ports, frames), _flooding)
 
 
-def _flooding(
-    table: Table, network: SwitchNetwork, flood_ports: _FloodPorts, frames: Match
-) -> Iterator[Flow]:
+def _flooding(table: Table, network: SwitchNetwork, flood_ports: FloodPorts, frames: Match) -> Iterator[Flow]:
     yield from _flood_flows(table, network, network.flood, flood_ports, _ANY_ORIGIN, frames)
     # Frames from a tunnel mesh are flooded to a shorter list of ports.
     for mesh, ports in network.split:
@@ -247,7 +245,7 @@ def _flood_flows(
     table: Table,
     network: SwitchNetwork,
     receivers: tuple[int, ...],
-    flood_ports: _FloodPorts,
+    flood_ports: FloodPorts,
     mesh: int,
     frames: Match,
 ) -> Iterator[Flow]:
@@ -331,7 +329,7 @@ class L2(BuiltFromParts):
             if port.limits is not None:
                 limited_tags = _limited_network_tags(port, learning)
                 yield Part(("port", port.ofport), (port, limited_tags), _compile_port)
-        flood_ports = _collect_flood_ports(switch.ports)
+        flood_ports = collect_flood_ports(switch.ports)
         for network in switch.networks:
             yield Part(
                 ("network", network.tag), (network, flood_ports.restricted_to(network.flood)), _network_flows

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import fields
 from itertools import filterfalse
-from operator import is_
 from typing import Any, Final
 
 from vswitchctl.errors import InternalError
@@ -13,6 +12,7 @@ from vswitchctl.model.flow import Entry, FlowTable, PartedTable
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, Part, PartedApp, Parts, ReadingApp, single
 from vswitchctl.pipeline.inserted_tables import TableLinker
+from vswitchctl.runtime.differences import common_prefix_length
 from vswitchctl.runtime.memo import same
 
 Inputs = tuple[Any, ...]
@@ -154,18 +154,11 @@ def _group_items(parts: Iterable[Part | Parts]) -> ItemsByFunction:
 
 def _strip_common_items(some: Sequence[Any], others: Sequence[Any]) -> tuple[Sequence[Any], Sequence[Any]]:
     """Remove the common prefix and suffix of two sequences, and return what remains of each."""
-    begin = _common_prefix_length(some, others)
+    begin = common_prefix_length(some, others)
     some = some[begin:]
     others = others[begin:]
-    end = _common_prefix_length(some[::-1], others[::-1])
+    end = common_prefix_length(some[::-1], others[::-1])
     return some[: len(some) - end], others[: len(others) - end]
-
-
-def _common_prefix_length(some: Sequence[Any], others: Sequence[Any]) -> int:
-    """Return the length of the common prefix of two sequences, comparing the items by identity."""
-    # The final False marks the end of the shorter sequence.
-    is_identical = [*map(is_, some, others), False]
-    return is_identical.index(False)
 
 
 def _by_identity(items: Sequence[Any]) -> dict[int, Any]:

@@ -6,7 +6,7 @@ interpreter's built-in functions, and so take a tenth of the time of a Python lo
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from itertools import compress, islice, repeat
 from operator import eq, is_, is_not
 from typing import Any, Final, TypeVar
@@ -44,6 +44,13 @@ def begins_with(entries: Any, start: Any) -> bool:
         has_same_values = all(map(is_, start.values(), entries.values()))
         return has_same_values and all(map(eq, start.keys(), entries.keys()))
     return all(map(is_, start, entries))
+
+
+def common_prefix_length(some: Sequence[Any], others: Sequence[Any]) -> int:
+    """Return the length of the common prefix of two sequences, comparing the items by identity."""
+    # The final False marks the end of the shorter sequence.
+    is_identical = [*map(is_, some, others), False]
+    return is_identical.index(False)
 
 
 def entries_after(entries: Any, count: int) -> Iterable[Any]:

@@ -7,6 +7,7 @@ from ipaddress import IPv4Address, summarize_address_range
 from typing import Final, NamedTuple
 
 from vswitchctl.model.derived import GRAPH, derived
+from vswitchctl.model.document.networks import MAX_NETWORKS
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.identifiers import split_address
@@ -15,8 +16,6 @@ from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
 
 _EVERY_ADDRESS: Final = {4: "0.0.0.0/0", 6: "::/0"}
-MAX_NETWORKS: Final = 4094
-"""Each network of a topology has a VLAN ID of its own."""
 
 
 class FreeAddresses(NamedTuple):
