@@ -23,6 +23,7 @@ from vswitchctl.pipeline.registers import (
     ACL_SET,
     DENIED,
     DNS_NAME,
+    HAIRPIN_PORT,
     NETWORK,
     PUNT_RULE,
     REJECTED,
@@ -78,7 +79,9 @@ VARIABLE_FIELDS: frozenset[Field | Bits] = frozenset(
         f.ETH_SRC,
         f.ETH_DST,
         f.CONJ_ID,
+        f.CT_NW_SRC,
         f.CT_TP_DST,
+        HAIRPIN_PORT,
         *PORTS.values(),
     )
 )
@@ -104,13 +107,15 @@ _LOAD_RULE_COOKIE = load(PUNT_RULE, Var("rule"))
 class RuleTables(NamedTuple):
     """The OpenFlow tables that inbound or outbound ACL rules use.
 
-    `peer` holds the packet fields for the remote address. Its keys are 4, 6 and `ETHERNET`.
+    `peer` holds the packet fields for the remote address. Its keys are 4, 6 and `ETHERNET`. `port` holds the
+    destination port for stateful rules.
     """
 
     acl: Table
     commit: Table
     next: Table
     peer: dict[int, Field]
+    port: Field | Bits = f.CT_TP_DST
 
 
 class _Terms(NamedTuple):
@@ -124,7 +129,7 @@ class _Terms(NamedTuple):
     """
 
     match: Match
-    field: Field | None = None
+    field: Field | Bits | None = None
     values: Sequence[int] = (0,)
 
 
@@ -142,7 +147,7 @@ def flows_of_rule(tables: RuleTables, rule: AclRule, number: int, audited: bool 
     for family in rule.families_apart:
         base = _match_protocol(rule, family)
         peers = _group_peers(rule, family, tables.peer)
-        ports = _group_ports(rule)
+        ports = _group_ports(rule, tables.port)
         has_several_peers = _count_values(peers) > 1
         if has_several_peers and _count_values(ports) > 1:
             uses_conjunction = True
@@ -317,12 +322,14 @@ def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_
             groups += [_Terms({DNS_NAME: number}) for number in values]
         elif kind == LINK_LOCAL_OF_MAC:
             groups.append(_Terms({**link_local, fields[ETHERNET]: (0, mask)}, fields[ETHERNET], values))
+        elif fields[kind] is f.CT_NW_SRC:
+            groups.append(_Terms({f.CT_STATE: f.CT_VALID, f.CT_NW_SRC: (0, mask)}, f.CT_NW_SRC, values))
         else:
             groups.append(_Terms({fields[kind]: (0, mask)}, fields[kind], values))
     return groups
 
 
-def _group_ports(rule: AclRule) -> list[_Terms]:
+def _group_ports(rule: AclRule, connection_port: Field | Bits = f.CT_TP_DST) -> list[_Terms]:
     if rule.ports is None or rule.protocol is None:
         return [_Terms({})]
     ports_by_mask = defaultdict[int, list[int]](list)
@@ -330,7 +337,7 @@ def _group_ports(rule: AclRule) -> list[_Terms]:
         ports_by_mask[mask].append(value)
     if rule.stateful:
         base = _match_connection(rule.protocol)
-        field = f.CT_TP_DST
+        field = connection_port
     else:
         base = {}
         field = PORTS[rule.protocol]

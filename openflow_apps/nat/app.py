@@ -31,6 +31,7 @@ from openflow_apps.nat.ftp_helpers import (
     helper_templates,
     related_flows,
 )
+from openflow_apps.nat.hairpin import hairpin_parts
 from openflow_apps.nat.outer_neighbours import (
     declared_neighbour_parts,
     outer_neighbour_flows,
@@ -72,6 +73,8 @@ from vswitchctl.pipeline.punt import Answer, Opcode
 from vswitchctl.pipeline.registers import NETWORK, ORIGIN, OUT_PORT, ROUTER
 from vswitchctl.pipeline.tables import (
     CT_TO,
+    HAIRPIN,
+    HAIRPIN_RULES,
     L2_LOOKUP,
     NAT_FRAGMENTS,
     NAT_IN,
@@ -458,8 +461,10 @@ class Nat(BuiltFromParts):
         NAT_IN_DONE,
         OUTER_LEARNED,
         OUTER_KNOWN,
+        HAIRPIN_RULES,
+        HAIRPIN,
     )
-    reads: tuple[str, ...] = ("owner", "routers", "next_hops", "nats", "features")
+    reads: tuple[str, ...] = ("owner", "ports", "routers", "next_hops", "nats", "features")
     answers: Mapping[int, Answer] = field(
         default_factory=lambda: {
             Opcode.OUTER_NEIGHBOUR: request_neighbour,
@@ -471,6 +476,7 @@ class Nat(BuiltFromParts):
         """Yield separately cached sets of flows, so that adding a VM does not recompile the routers."""
         for router, owner, addresses in switch.features.get("nat_addresses", ()):
             yield Part(router, (router, owner, addresses), _inside_ping_flows)
+        yield from hairpin_parts(switch)
         if switch.nats:
             # The inputs of a part decide when it is compiled again, so leave out all that it does not read.
             reduced = Switch(

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from openflow_apps.qos.app import FROM_GATEWAY
+from openflow_apps.switching.host_replies import host_reply_parts
 from openflow_apps.switching.l2 import SHARED
 from openflow_apps.switching.ports import table_after_classify
 from openflow_apps.through_host import REPLY
@@ -37,6 +38,7 @@ from vswitchctl.pipeline.tables import (
     CLASSIFY,
     FORWARD_REPLY,
     GATEWAY,
+    HOST_REPLIES,
     L2_LEARNING,
     L2_LOOKUP,
     NEXT,
@@ -69,7 +71,7 @@ class Adopted(BuiltFromParts):
     """The app for adopted networks. It adds no flows to other bridges."""
 
     name: str = "adopted"
-    tables: tuple[Table, ...] = (FORWARD_REPLY,)
+    tables: tuple[Table, ...] = (FORWARD_REPLY, HOST_REPLIES)
     reads: tuple[str, ...] = ("macs", "ports", "services", "features")
 
     def parts(self, switch: Switch) -> Iterator[Part]:
@@ -77,6 +79,7 @@ class Adopted(BuiltFromParts):
             service = next((service for service in switch.services if service.tag == network.tag), None)
             yield Part(network.tag, (network, service), _network_flows)
             yield from _port_parts(switch, network)
+            yield from host_reply_parts(switch, network)
 
 
 def _port_parts(switch: Switch, network: AdoptedNetwork) -> Iterator[Part]:

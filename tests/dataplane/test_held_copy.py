@@ -158,4 +158,4 @@ def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
     run("iptables", "-t", "nat", "-A", "PREROUTING", "-j", "DNAT", "--to", "192.0.2.1")
     chains = find_transit_chains()
     run("nft", "delete", "table", "ip", "nat")
-    assert chains.routed == ["inet filter forward"] and chains.translates
+    assert chains.routed == ["inet filter forward"]

@@ -18,6 +18,7 @@ from openflow_apps.switching.learning import rarp_announcement
 from tests.support.commands import run
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
+from tests.support.scenarios.nat import ASK
 from tests.support.traffic import line_stream as lines
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
@@ -135,6 +136,32 @@ def test_no_host_lets_in_packets_with_an_inside_source(lab: NatLab) -> None:
         before = received_segments(node)
         run(*lab.outside(sys.executable, "-c", CONNECT, SEEN[node], port))
         assert 0 < received_segments(node) - before < FORGED_SYNS / 2, node
+
+
+def test_a_denial_holds_for_a_sender_that_another_host_translates(lab: NatLab) -> None:
+    """The senders are red-1 with the pool's address, and red-2 with a floating IP."""
+    entrances = {"red-1": (SEEN["red-2"], "80"), "red-2": (SEEN["red-3"], "8080")}
+
+    def is_refused(node: str, address: str, port: str) -> bool:
+        """No server listens, so a reset shows that the packet has arrived."""
+        said = run(*lab.inside(node, sys.executable, "-c", ASK, str(scaled(1)), f"{address}:{port}"))
+        return "ConnectionRefusedError" in said
+
+    for node, entrance in entrances.items():
+        until(lambda sender=node, to=entrance: is_refused(sender, *to), f"{node} is admitted")
+    document = yaml.safe_load(lab.file.read_text())
+    document["acls"]["served"].insert(
+        0, {"direction": "in", "action": "deny", "from": {"network": "red-web"}}
+    )
+    try:
+        lab.apply(yaml.safe_dump(document, sort_keys=False))
+        for address, port in entrances.values():
+            assert is_refused("blue-1", address, port)
+            for node in entrances:
+                assert not is_refused(node, address, port), (node, port)
+        assert json.loads(lab.run("hv1", "vswitchctl", "verify", "nat-site", "--json"))["differences"] == []
+    finally:
+        lab.apply(lab.file.read_text())
 
 
 def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses(lab: NatLab) -> None:

@@ -32,8 +32,6 @@ class TransitChains(NamedTuple):
     bridged: list[str]
     problem: str = ""
     """Why the firewall cannot be read."""
-    translates: bool = False
-    """True if a table 'nat', whose chains are not listed, may change the destination of packets."""
 
 
 def find_transit_chains() -> TransitChains:
@@ -45,7 +43,6 @@ def find_transit_chains() -> TransitChains:
     routed = [chain for chain in chains if chain.family in ("ip", "inet")]
     return TransitChains(
         routed=[str(chain) for chain in routed if chain.table != "nat"],
-        translates=any(chain.table == "nat" and chain.name.upper() == "PREROUTING" for chain in routed),
         bridged=[str(chain) for chain in chains if chain.family in _LINK_FAMILIES],
     )
 

@@ -58,7 +58,6 @@ _READ_ONLY = (
     _field("tun_flags", NXM, 104, 2, 1),
     _field("tun_ipv6_src", NXM, 109, 16),
     _field("tun_ipv6_dst", NXM, 110, 16),
-    _field("ct_nw_src", NXM, 120, 4),
     _field("ct_nw_dst", NXM, 121, 4),
     _field("ct_ipv6_src", NXM, 122, 16),
     _field("ct_ipv6_dst", NXM, 123, 16),

@@ -188,6 +188,11 @@ DNS_LABELLED = Bits(REG[5], offset=10, width=1, name="dns_labelled")
 DNS_CANDIDATE = Bits(METADATA, offset=0, width=31, name=SCRATCH.name)
 DNS_RULE = Bits(METADATA, offset=32, width=16, name=SCRATCH.name)
 
+HAIRPIN_FROM = Bits(REG[5], offset=11, width=2, name="hairpin_from")
+"""The table that has sent the packet to table hairpin: 1 is nat_out_done, and 2 is ct_to."""
+
+HAIRPIN_PORT = Bits(METADATA, offset=0, width=16, name=SCRATCH.name)
+"""In table hairpin_rules, the destination port with which the packet would reach its receiver."""
 
 NEXT_MTU = Bits(REG[5], offset=16, width=16, name="next_mtu")
 """The MTU of the network that the packet is routed to."""
@@ -243,5 +248,6 @@ REGISTERS: dict[str, Bits] = {
         ROUTED_DHCP,
         DNS_UNLABELLED,
         DNS_LABELLED,
+        HAIRPIN_FROM,
     )
 }

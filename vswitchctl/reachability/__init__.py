@@ -21,6 +21,7 @@ How it travels:
 - A `Way` has the packets that take the same path, before any ACL is applied. It stays on the link, crosses a
   router, or passes an *entrance*, which is a floating IP, a port forward or a routed IPv6 prefix.
 - A `Filter` applies a station's ACLs to sets. `Rulings` asks it about single packets.
+- A `Denial` has the packets that a receiver denies by their real sender, although NAT hides that sender.
 - A `Passage` is the part of a way that may pass both filters, and one is enough to break `never`.
 - A `RoundTrip` is the part whose reply returns too. `always` needs one for each of its connections, and is
   undecided if it needs one with a `Doubt` about the outside.

@@ -14,8 +14,9 @@ from typing import NamedTuple
 from vswitchctl.model.entity_id import Section
 from vswitchctl.reachability.attachments import Routes
 from vswitchctl.reachability.filters import Entry, Filter, Remote
+from vswitchctl.reachability.hairpin import Denial, list_denials
 from vswitchctl.reachability.outcome import Cause, rule_cause
-from vswitchctl.reachability.packet_sets import PacketSet
+from vswitchctl.reachability.packet_sets import PacketSet, subtract
 from vswitchctl.reachability.parties import Party
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import (
@@ -30,12 +31,16 @@ from vswitchctl.topology.queries.adopted import IsolatedAdopted, RoutedAdopted
 
 
 class SideRules(NamedTuple):
-    """The rules of one party for a first packet and its reply. `remote` is how they see the other party."""
+    """The rules of one party for a first packet and its reply. `remote` is how they see the other party.
+
+    `denials` has the packets that a receiver denies by their sender before NAT.
+    """
 
     party: Party
     rules: Filter
     reply_rules: Filter
     remote: Remote
+    denials: tuple[Denial, ...] = ()
 
 
 class RoundTrip(NamedTuple):
@@ -49,18 +54,21 @@ class RoundTrip(NamedTuple):
     def of(cls, sender: Party, receiver: Party, way: Way) -> RoundTrip:
         source = Remote(way.sources, (sender.identity,), sender.port.network)
         destination = Remote(way.destinations, (receiver.identity,), receiver.port.network)
+        denials = tuple(list_denials(receiver, way, source))
         # NAT hides who is behind an address.
         if way.seen:
             source = Remote(way.seen)
         if way.targets:
             destination = Remote(way.destinations)
         at_sender = SideRules(sender, sender.outbound, sender.inbound, destination)
-        at_receiver = SideRules(receiver, receiver.inbound, receiver.outbound, source)
+        at_receiver = SideRules(receiver, receiver.inbound, receiver.outbound, source, denials)
         return cls(way, at_sender, at_receiver)
 
     def connections(self) -> Iterator[PacketSet]:
         """Yield the connections that pass all rules, with the services as they are sent."""
         way = self.way
+        denials = self.at_receiver.denials
+        work = self.at_receiver.party.site.work
         inbound = list(_passing(self.at_receiver, way.after_nat(way.services)))
         for destinations, sent in _passing(self.at_sender, way.services):
             for sources, received in inbound:
@@ -69,7 +77,9 @@ class RoundTrip(NamedTuple):
                     # With NAT, the rules see outside addresses, so the way supplies the inside ones.
                     real_sources = way.sources if way.seen else sources
                     real_targets = way.targets or destinations
-                    yield PacketSet(real_sources, real_targets, services)
+                    passing = PacketSet(real_sources, real_targets, services)
+                    denied = (denial.packets._replace(targets=real_targets) for denial in denials)
+                    yield from subtract([passing], denied, work)
 
 
 def is_linked(sender: Party, receiver: Party, way: Way) -> bool:
@@ -158,7 +168,7 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
 
 def _passing(side: SideRules, wanted: Ranges) -> Iterator[tuple[Ranges, Ranges]]:
     """Yield addresses of the other side, with the services whose first packet and reply both pass."""
-    party, rules, reply_rules, remote = side
+    party, rules, reply_rules, remote, _ = side
     site = party.site
     for addresses, variants in rules.split(remote):
         site.work.spend(len(variants))
@@ -215,8 +225,11 @@ class Drop(NamedTuple):
 
 
 def find_drops(side: SideRules, service: Ranges) -> Iterator[Drop]:
-    party, rules, reply_rules, remote = side
+    party, rules, reply_rules, remote, denials = side
     site = party.site
+    for denial in denials:
+        if denial.received & service:
+            yield Drop(denial.rules, denial.entry)
     for bits in _variants(rules, remote):
         verdicts = rules.verdicts(bits)
         if not verdicts.allowed & service:

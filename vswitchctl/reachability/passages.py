@@ -6,6 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from vswitchctl.reachability.filters import Entry, Filter, Remote
+from vswitchctl.reachability.hairpin import list_denials
+from vswitchctl.reachability.packet_sets import PacketSet, merge, subtract
 from vswitchctl.reachability.parties import Party, Site
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.ways import Way
@@ -53,6 +55,25 @@ def _if_denies(entry: Entry | None) -> Entry | None:
 
 
 def passages(sender: Party, receiver: Party, way: Way) -> Iterator[Passage]:
+    for part in _without_denied_senders(sender, receiver, way):
+        yield from _passing_both_filters(sender, receiver, part)
+
+
+def _without_denied_senders(sender: Party, receiver: Party, way: Way) -> list[Way]:
+    if not way.is_hairpin:
+        return [way]
+    # An adopted VM still has its MAC address on the link to its host.
+    on_link = way.outer_networks[:1] == (sender.port.network,)
+    remaining = []
+    for remote in sender.as_remote(way.sources, is_sender=True, on_link=on_link):
+        denials = list_denials(receiver, way, remote)
+        denied = (denial.packets._replace(services=denial.certain) for denial in denials)
+        sent = PacketSet(remote.addresses, way.destinations, way.services)
+        remaining += subtract([sent], denied, sender.site.work)
+    return [way._replace(sources=part.sources, services=part.services) for part in merge(remaining)]
+
+
+def _passing_both_filters(sender: Party, receiver: Party, way: Way) -> Iterator[Passage]:
     site = sender.site
     admitted = _openings(site, receiver.inbound, as_sources(sender, way), way.after_nat(way.services))
     if not admitted:

@@ -160,6 +160,18 @@ class BruteForce:
                 return "tracked" if rule["action"] == "allow" and service.port != "reply" else "denied"
         return "denied" if rules else "open"
 
+    def denies_real_sender(self, sender: Actor, receiver: Actor, path: Path, service: Service) -> bool:
+        """Check whether the first rule for a sender behind NAT denies it by name."""
+        if sender.is_outside or path.source == path.seen_source:
+            return False
+        acl = "" if receiver.settings.get("audit") else next(iter(receiver.settings.get("acls", ())), "")
+        for rule in self.document["acls"].get(acl, ()):
+            is_blind = service.is_fragment and "ports" in rule and not rule.get("stateful", True)
+            is_relevant = rule["direction"] == "in" and covers(rule, service, 4) and not is_blind
+            if is_relevant and self._matches_peer(rule, path.source, receiver.network):
+                return rule["action"] != "allow" and rule.get("from", "any") not in ("any", "0.0.0.0/0")
+        return False
+
     def ruling(self, actor: Actor, direction: str, remote: Address, service: Service) -> str:
         acl = "" if actor.settings.get("audit") else next(iter(actor.settings.get("acls", ())), "")
         return self.verdict(acl, actor.network, direction, remote, service)
@@ -311,6 +323,7 @@ class BruteForce:
             sent is not None
             and not (is_multicast and service.protocol == "tcp")
             and self.passes(receiver, "in", path.seen_source, service)
+            and not self.denies_real_sender(sender, receiver, path, service)
             and self.passes(sender, "out", path.destination, sent)
         )
 
@@ -349,6 +362,7 @@ class BruteForce:
             and (sent := _as_sent(path, service))
             and self.connects(sender, "out", path.destination, sent)
             and self.connects(receiver, "in", path.seen_source, service)
+            and not self.denies_real_sender(sender, receiver, path, service)
             for path in self.paths(sender, receiver, source, is_certain=True)
         )
 

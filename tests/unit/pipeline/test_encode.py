@@ -257,11 +257,15 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             "ct_to": "ct_to",
             # A packet that enters by a routed outside network continues in the inner router.
             "route": "route",
+            # Table punt only copies a logged packet, and then returns.
+            "hairpin_rules": "punt",
         }
         # Table nat_target looks a packet up once for each port bit, and then sends it through conntrack.
         backward = {"nat_target", "nat_in_done"} if table.name == "nat_target" else {back.get(table.name)}
         if table.name == "forward_reply":  # It returns a packet to where table gateway would have sent it.
             backward = {"gateway", "l2_learning"}
+        if table.name == "hairpin":  # It visits the rules of each receiver, and then returns the packet.
+            backward = {"hairpin", "hairpin_rules", "nat_out_done", "ct_to"}
         assert all(names[name].id > table.id for name in table.next - backward), table.name
         assert table.matches <= set(f.FIELDS) | set(REGISTERS) | {DNS_NAME.name}
         assert table.purpose

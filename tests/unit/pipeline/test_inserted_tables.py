@@ -50,6 +50,8 @@ def test_free_numbers_lie_between_a_stage_and_all_tables_that_lead_to_it(stage: 
     if stage is Stage.ROUTING:  # A packet in table forward_reply has already passed the inserted tables.
         assert [table for table in tables.TABLES if tables.FORWARD_REPLY.name in table.next] == [entry]
         sources.remove(tables.FORWARD_REPLY.id)
+    if stage is Stage.INBOUND_ACL:  # Table hairpin returns to table ct_to only what has come from there.
+        sources.remove(tables.HAIRPIN.id)
     assert max(sources) < min(stage.free_ids) and max(stage.free_ids) < entry.id
     assert tables.BY_ID.keys().isdisjoint(stage.free_ids)
 

@@ -109,16 +109,20 @@ WAYS_ROUND = {
         "a system behind lan reaches db1:eth0 with TCP from 10.3.0.1",
     ),
     "a floating IP": (
-        [DENY_WEB, *WAN, with_router(NAT + ", floating: {198.51.100.11: db1}")],
+        [with_rule("from: outside"), *WAN, with_router(NAT + ", floating: {198.51.100.11: db1}")],
         "from 10.1.0.9 to 198.51.100.11 port 80 (after NAT from 198.51.100.10 to 10.2.0.9 port 80)",
     ),
     "one target of a load balancer": (
-        [DENY_WEB, *WAN, with_router(NAT + ', forwards: {port: 2222, to: ["app1:22", "db1:22"]}')],
+        [
+            with_rule("from: outside"),
+            *WAN,
+            with_router(NAT + ', forwards: {port: 2222, to: ["app1:22", "db1:22"]}'),
+        ],
         "to 198.51.100.10 port 2222 (after NAT from 198.51.100.10 to 10.2.0.9 port 22)",
     ),
     "a forward of another router on the exit host": (
         [
-            DENY_WEB,
+            with_rule("from: outside"),
             (
                 ROUTER,
                 "a: {networks: web, through_host: true}\n"
@@ -151,6 +155,16 @@ def test_a_way_round_breaks_the_assertion(replacements, words):
     "replacements",
     [
         [DENY_WEB],
+        [DENY_WEB, *WAN, with_router(NAT + ", floating: {198.51.100.11: db1}")],
+        [DENY_WEB, *WAN, with_router(NAT + ', forwards: {port: 2222, to: ["app1:22", "db1:22"]}')],
+        [
+            DENY_WEB,
+            (
+                ROUTER,
+                "a: {networks: web, through_host: true}\n"
+                "  b: {networks: [app, db], through_host: true, forwards: {port: 22, to: db1}}",
+            ),
+        ],
         [DENY_WEB, *WAN, with_router(NAT + ", floating: {198.51.100.11: app1}")],
         [with_rule("from: 10.1.0.16/28"), ("libvirt: true", "libvirt: true, reserved: 10.1.0.16/28")],
         [with_rule("protocol: icmp, icmp_type: 3")],

@@ -116,6 +116,7 @@ NEW_CONNECTION_STATE = MaskedValue(CT_FLAGS["new"] | CT_FLAGS["trk"], mask=_STAT
 """The first packet of a connection has the ct_state flags +new+trk-est-rel-rpl-inv."""
 
 _CONNTRACK_SOURCE_FIELDS = {
+    f.CT_NW_SRC: (f.IPV4_SRC,),
     f.CT_NW_PROTO: (f.IP_PROTO,),
     f.CT_TP_SRC: (f.TCP_SRC, f.UDP_SRC, f.SCTP_SRC, f.ICMP_TYPE, f.ICMPV6_TYPE),
     f.CT_TP_DST: (f.TCP_DST, f.UDP_DST, f.SCTP_DST, f.ICMP_CODE, f.ICMPV6_CODE),

@@ -20,16 +20,16 @@ from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.model.switch import AclSet, Coverage, PortAcl, SwitchPort
 from vswitchctl.topology.queries.hashed_numbers import Names, number_acl_sets
 
-_set_numbers = Step(number_acl_sets, LAYOUT, compare=True)
-_acl_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, _set_numbers, RULE_PLACES, TAGS)
+set_numbers = Step(number_acl_sets, LAYOUT, compare=True)
+compiled_sets = Step(AclSets.__call__, Step(AclSets), TOPOLOGY, set_numbers, RULE_PLACES, TAGS)
 
 
-@step(_acl_sets, compare=True)
+@step(compiled_sets, compare=True)
 def _coverage(acl_sets: Sequence[AclSet]) -> dict[int, Coverage]:
     return {acl_set.number: acl_set.coverage for acl_set in acl_sets}
 
 
-@step(host_endpoints, ZONES, _set_numbers, _coverage, compare=True)
+@step(host_endpoints, ZONES, set_numbers, _coverage, compare=True)
 def _interface_acls(
     endpoints: Mapping[str, Endpoint],
     zones: Mapping[str, int],
@@ -91,7 +91,7 @@ def _set_uses(ports: Sequence[SwitchPort]) -> set[_SetUse]:
     return {_SetUse(number, audit) for number, audit in pairs}
 
 
-@step(_acl_sets, _used_numbers)
+@step(compiled_sets, _used_numbers)
 def _bridge_sets(
     acl_sets: Sequence[AclSet], used: Mapping[str, set[_SetUse]]
 ) -> dict[str, tuple[AclSet, ...]]:

@@ -33,6 +33,8 @@ from vswitchctl.pipeline.tables import (
     CT_TO,
     DNS_CONNECTION,
     DNS_RULES,
+    HAIRPIN,
+    HAIRPIN_RULES,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
 
@@ -61,6 +63,12 @@ def _inbound_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
     receiver = context.receiver(steps.last_on_bridge)
     if context.topology.interface(receiver) is not None:
         yield _acl_stage(context, steps.numbers, receiver, inbound=True)
+
+
+def _hairpin_stages(context: Context, steps: StageSteps) -> Iterator[Stage]:
+    number = context.dropping_step
+    if number in steps.numbers and context.decision.verdict == "blocked":
+        yield context.stage_at("inbound-acl", number, context.decision.sentence, context.cause(number))
 
 
 def _acl_stage(context: Context, steps: list[int], end: str, *, inbound: bool) -> Stage:
@@ -206,6 +214,17 @@ def _explain_drop_without_rule(drop: Drop, number: int, earlier_steps: Sequence[
     return Decision("blocked", text + line, number, brief=text)
 
 
+def _explain_hairpin_drop(drop: Drop) -> Decision:
+    """Name the receiver's rule that denies the real sender of a packet for a floating IP or a forward."""
+    number = drop.walk.before[drop.last]
+    step = drop.walk.steps[number]
+    cause = drop.origins.owner(step) if step.table == HAIRPIN_RULES.id else None
+    if cause is None:
+        return drop.with_reason("conntrack cannot reassemble the fragment, so no ACL can check it")
+    text = f"blocked by {drop.origins.rule_words(*cause)}, which also holds behind NAT"
+    return Decision("blocked", text, number)
+
+
 HOOKS = TraceHooks(
     stages=(
         StageDefinition(
@@ -214,6 +233,7 @@ HOOKS = TraceHooks(
             _outbound_stages,
         ),
         StageDefinition("inbound-acl", (CT_TO, ACL_SET_TO, ACL_TO, COMMIT_TO), _inbound_stages),
+        StageDefinition("inbound-acl", (HAIRPIN_RULES, HAIRPIN), _hairpin_stages),
     ),
-    drops=dict.fromkeys(POLICY_TABLES, _explain_drop),
+    drops={**dict.fromkeys(POLICY_TABLES, _explain_drop), HAIRPIN.id: _explain_hairpin_drop},
 )

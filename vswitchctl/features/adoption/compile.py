@@ -11,16 +11,13 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.features.nat.compile_translations import router_zones
-from vswitchctl.model.document.links import link_id
-from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.document.routers import Router
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.adopted_networks import FEATURE, AdoptedHost, AdoptedNetwork, AdoptedRouter
-from vswitchctl.model.state.owner import Owner
-from vswitchctl.topology.queries.adopted import adopted_networks, list_router_prefixes
+from vswitchctl.topology.queries.adopted import adopted_networks, list_external_links, list_router_prefixes
 from vswitchctl.topology.queries.nat import Target, floating_target, target
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
 
@@ -42,19 +39,10 @@ def _adopted_networks(
             host=_describe_host(topology, name),
             router=_describe_router(topology, name, zones),
         )
-        links = dict(_list_links(plan, name))
+        links = {bridge: plan.owner(link) for bridge, link in list_external_links(topology, name)}
         for bridge in plan.bridges:
             by_bridge[bridge] += (network._replace(link=links.get(bridge)),)
     return dict(by_bridge)
-
-
-def _list_links(plan: ForwardingPlan, network: str) -> Iterator[tuple[str, Owner]]:
-    """Yield each bridge that is linked to an external Linux bridge of the network, with that link."""
-    external = external_bridges(plan.topology.nodes, network)
-    for link in plan.topology.links:
-        for end, bridge in link.ways:
-            if end in external:
-                yield bridge, plan.owner(link_id(link))
 
 
 def _can_pass_tags(topology: Topology, network: str) -> bool:
@@ -66,10 +54,15 @@ def _can_pass_tags(topology: Topology, network: str) -> bool:
 
 
 def _describe_host(topology: Topology, name: str) -> AdoptedHost | None:
-    adopted = topology.networks[name].adopted
+    network = topology.networks[name]
+    adopted = network.adopted
     if adopted is None or adopted.ip is None or adopted.mac is None:
         return None
-    return AdoptedHost(int(IPv4Address(adopted.ip)), mac_number(adopted.mac))
+    address = IPv4Address(adopted.ip)
+    subnets = (subnet for subnet in map(ip_network, network.subnets) if address in subnet)
+    subnet = next(subnets, ip_network(address))
+    prefix = int(subnet.network_address), int(subnet.netmask)
+    return AdoptedHost(int(address), mac_number(adopted.mac), prefix)
 
 
 def _describe_router(topology: Topology, network: str, zones: Mapping[str, int]) -> AdoptedRouter | None:

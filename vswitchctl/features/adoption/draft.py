@@ -137,8 +137,6 @@ def _describe_bypassed_rules() -> Iterator[str]:
     """Yield notes if the host's firewall may act inside the Linux bridge, which the VMs leave."""
     chains = find_transit_chains()
     names = chains.bridged + chains.routed if filters_bridges(4) else chains.bridged
-    if chains.translates and filters_bridges(4):
-        yield "If a DNAT rule of the host leads to a VM, the other VMs will need a port forward in its place."
     if chains.problem:
         remedy = f"Check its rules, which cannot be read ({chains.problem})."
     elif names:

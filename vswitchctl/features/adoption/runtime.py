@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from vswitchctl.features.adoption.held_nics import HeldNics
-from vswitchctl.features.adoption.routed_replies import RoutedReplies
+from vswitchctl.features.adoption.link_filter import LinkFilter
 from vswitchctl.features.adoption.static_hosts import StaticHosts
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks, SettingContext
 from vswitchctl.reconcile.host_setting import HostSetting
@@ -15,7 +15,7 @@ from vswitchctl.reconcile.host_setting import HostSetting
 def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:
     if context.libvirt is not None:
         yield HeldNics()
-        yield RoutedReplies()
+        yield LinkFilter()
         yield StaticHosts()
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.feature_hooks import Amendment, CompileHooks, MacLocation
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
+from vswitchctl.features.nat.compile_hairpin import hairpins
 from vswitchctl.features.nat.compile_lan_addresses import active_addresses, gateways_with_nat
 from vswitchctl.features.nat.compile_routers import bridge_nats
 from vswitchctl.features.nat.compile_translations import OuterHop, attached_outer_hops, own_addresses
@@ -16,6 +17,7 @@ from vswitchctl.features.nat.health_checks.compile_probes import (
     bridge_probes,
     probers,
 )
+from vswitchctl.model.state.hairpin import FEATURE
 
 
 @step(routing_plan, attached_outer_hops)
@@ -42,7 +44,7 @@ def _next_hop_macs(plan: ForwardingPlan, outer: Mapping[str, Sequence[OuterHop]]
 
 
 HOOKS = CompileHooks(
-    results={"health_checks": bridge_probes, "nat_addresses": own_addresses},
+    results={"health_checks": bridge_probes, "nat_addresses": own_addresses, FEATURE: hairpins},
     devices=Amendment(add_probe_devices, probers),
     macs=_next_hop_macs,
     switch_fields={"nats": bridge_nats, "lan_gateways": gateways_with_nat},

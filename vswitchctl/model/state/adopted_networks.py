@@ -54,10 +54,14 @@ NO_ADOPTIONS: Final = Adoptions()
 
 
 class AdoptedHost(NamedTuple):
-    """The host's IPv4 and MAC address, which the VMs of an adopted libvirt network use as their gateway."""
+    """The host's IPv4 and MAC address, which the VMs of an adopted libvirt network use as their gateway.
+
+    `subnet` has the address and the mask of the subnet that the host shares with them.
+    """
 
     address: int
     mac: int
+    subnet: tuple[int, int]
 
 
 class AdoptedRouter(NamedTuple):

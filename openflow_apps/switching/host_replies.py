@@ -1,0 +1,113 @@
+"""The flows that return a reply through the host if the host has brought the request from another VM.
+
+A DNAT rule of the host needs to see the replies, which br_netfilter ensures in a Linux bridge. See
+docs/design/adoption.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Address
+
+from vswitchctl.model.flow import Flow
+from vswitchctl.model.state.adopted_networks import AdoptedHost, AdoptedNetwork
+from vswitchctl.model.state.owner import Owner
+from vswitchctl.model.switch import Switch
+from vswitchctl.pipeline import fields as f
+from vswitchctl.pipeline.actions import Action, Spec, copy_spec, learn, load_spec, resubmit
+from vswitchctl.pipeline.app import Part
+from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
+from vswitchctl.pipeline.encode import Match, flow
+from vswitchctl.pipeline.registers import NETWORK
+from vswitchctl.pipeline.tables import GATEWAY, HOST_REPLIES, L2_LEARNING
+
+# The priorities in table gateway, below all flows for a router.
+FROM_HOST_ITSELF = 14
+FROM_KNOWN_CLIENT = 13
+FROM_OTHER_CLIENT = 12
+FROM_LINK = 11
+MAY_BE_REPLY = 10
+
+MAX_CONNECTIONS = 4096
+"""The limit of learned flows for each NIC, and for all other addresses together."""
+
+# The seconds for which a flow outlasts its last reply. The first two are from RFC 5382 and RFC 4787.
+TCP_TIMEOUT = 7440
+UDP_TIMEOUT = 120
+CLOSED_TIMEOUT = 10
+
+
+def host_reply_parts(switch: Switch, network: AdoptedNetwork) -> Iterator[Part]:
+    link = next((port.ofport for port in switch.ports if port.owner == network.link), None)
+    if link is None or network.host is None:
+        return
+    yield Part(
+        ("host replies", network.tag), (network.owner, network.tag, network.host, link), _network_flows
+    )
+    for port in switch.ports:
+        if port.interface is not None and any(member.tag == network.tag for member in port.memberships):
+            inputs = port.owner, network.tag, network.host, link, port.interface.bare_ips
+            yield Part(("host replies", network.tag, port.ofport), inputs, _client_flows)
+
+
+def _match_neighbours(tag: int, host: AdoptedHost) -> Match:
+    return {NETWORK: tag, f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IPV4_SRC: host.subnet, f.IPV4_DST: host.subnet}
+
+
+def _network_flows(owner: Owner, tag: int, host: AdoptedHost, link: int) -> Iterator[Flow]:
+    mark = cookie(owner)
+    neighbours = _match_neighbours(tag, host)
+    from_link: Match = {**neighbours, f.IN_PORT: link}
+    yield flow(
+        GATEWAY, FROM_HOST_ITSELF, {**from_link, f.IPV4_SRC: host.address}, (), L2_LEARNING, cookie=mark
+    )
+    yield from _learning_flows(owner, FROM_OTHER_CLIENT, from_link, host)
+    yield flow(GATEWAY, FROM_LINK, from_link, (), L2_LEARNING, cookie=mark)
+    yield flow(GATEWAY, MAY_BE_REPLY, neighbours, [resubmit(HOST_REPLIES)], L2_LEARNING, cookie=mark)
+
+
+def _client_flows(
+    owner: Owner, tag: int, host: AdoptedHost, link: int, addresses: Sequence[str]
+) -> Iterator[Flow]:
+    """Give a NIC its own cookie, and with it its own limit."""
+    for address in addresses:
+        if ":" not in address:
+            match: Match = {
+                **_match_neighbours(tag, host),
+                f.IN_PORT: link,
+                f.IPV4_SRC: int(IPv4Address(address)),
+            }
+            yield from _learning_flows(owner, FROM_KNOWN_CLIENT, match, host)
+
+
+def _learning_flows(owner: Owner, priority: int, from_link: Match, host: AdoptedHost) -> Iterator[Flow]:
+    tcp_ports = [copy_spec(f.TCP_DST, f.TCP_SRC), copy_spec(f.TCP_SRC, f.TCP_DST)]
+    udp_ports = [copy_spec(f.UDP_DST, f.UDP_SRC), copy_spec(f.UDP_SRC, f.UDP_DST)]
+    # A flow sees the port 0 in every fragment.
+    fragments = [copy_spec(0, f.UDP_SRC), copy_spec(0, f.UDP_DST)]
+    for protocol, replies in ((f.PROTO_TCP, [tcp_ports]), (f.PROTO_UDP, [udp_ports, fragments])):
+        match: Match = {**from_link, f.ETH_SRC: host.mac, f.IP_PROTO: protocol}
+        actions = [_learn_reply(owner, host, protocol, ports) for ports in replies]
+        yield flow(GATEWAY, priority, match, actions, L2_LEARNING, cookie=cookie(owner))
+
+
+def _learn_reply(owner: Owner, host: AdoptedHost, protocol: int, ports: Sequence[Spec]) -> Action:
+    specs = [
+        copy_spec(NETWORK, NETWORK),
+        copy_spec(f.ETH_TYPE_IPV4, f.ETH_TYPE),
+        copy_spec(f.IPV4_DST, f.IPV4_SRC),
+        copy_spec(f.IPV4_SRC, f.IPV4_DST),
+        copy_spec(protocol, f.IP_PROTO),
+        *ports,
+        load_spec(host.mac, f.ETH_DST),
+    ]
+    is_tcp = protocol == f.PROTO_TCP
+    return learn(
+        HOST_REPLIES,
+        0,
+        specs,
+        idle_timeout=TCP_TIMEOUT if is_tcp else UDP_TIMEOUT,
+        fin_idle_timeout=CLOSED_TIMEOUT if is_tcp else 0,
+        cookie=cookie(owner, LEARNED_RULE),
+        limit=MAX_CONNECTIONS,
+    )

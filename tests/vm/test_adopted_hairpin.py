@@ -1,0 +1,161 @@
+"""Adopted VMs reach each other at the host's address, unless a rule denies it."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from itertools import islice
+
+import pytest
+
+from openflow_apps.switching.host_replies import MAX_CONNECTIONS
+from tests.support.installed.sockets import open_socket
+from tests.support.vms.adoption import GATEWAY, HOST, fetch, reaches, start_default
+from tests.support.vms.hypervisor import Nic
+from tests.support.waiting import until
+from vswitchctl.pipeline.tables import HOST_REPLIES
+from vswitchctl.runtime.time_scale import scaled
+
+pytestmark = pytest.mark.both_datapaths
+
+WEB, OTHER = "192.168.122.20", "192.168.122.21"
+MACS = {"web": "52:54:00:aa:00:01", "other": "52:54:00:aa:00:02"}
+DEFAULT = f"""
+<network><name>default</name><forward mode='nat'/><bridge name='virbr0'/>
+<ip address='{GATEWAY}' prefix='24'><dhcp><range start='192.168.122.100' end='192.168.122.109'/>
+<host mac='{MACS["web"]}' ip='{WEB}'/><host mac='{MACS["other"]}' ip='{OTHER}'/></dhcp></ip></network>
+"""
+OWN_NAT = f"""
+table ip own {{
+  chain in {{ type nat hook prerouting priority -100
+    ip daddr {HOST} meta l4proto {{ tcp, udp }} th dport {{ 8080, 8081 }} dnat to {WEB}:80; }}
+  chain out {{ type nat hook postrouting priority 100
+    meta l4proto tcp ct original proto-dst 8081 masquerade; }}
+  chain through {{ type filter hook forward priority 0; ct state invalid drop; }}
+}}
+"""
+
+
+def start_guests(host):
+    start_default(host, DEFAULT)
+    guests = []
+    for name, mac in MACS.items():
+        host.define(name, Nic(mac, "dhcp", "network", "default"))
+        guests.append(host.boot(name))
+    for guest in guests:
+        reaches(guest, GATEWAY)
+    return guests
+
+
+def adopt(host):
+    file = host.directory / "adopted.yaml"
+    said = host.stack.cli("adopt", "default", "--yes", "--output", str(file))
+    assert "port forward in its place" not in said
+    return file.read_text()
+
+
+def set_br_netfilter(host, value):
+    host.succeeds("modprobe", "br_netfilter")
+    host.run("sysctl", f"net.bridge.bridge-nf-call-iptables={value}")
+
+
+def gets_page(guest, address):
+    return guest.run(f"timeout {scaled(3):.0f} wget -qO- http://{address}/")[1] == "web"
+
+
+def deny_other(stack):
+    stack.cli("acl", "add", "vms", "--from", "default/other", "--tcp", "80", "--action", "deny", "--yes")
+
+
+def test_a_denied_vm_cannot_use_a_port_forward(host, stack):
+    web, other = start_guests(host)
+    forward = "  edge:\n    forwards: {port: 8080, to: 'default/web:80'}\n"
+    stack.apply_text(adopt(host).replace("  edge:\n", forward))
+    published = f"{HOST}:8080"
+    until(lambda: gets_page(other, published), "the forward works for a sibling")
+    deny_other(stack)
+    assert not gets_page(other, WEB)
+    assert not gets_page(other, published)
+    assert gets_page(web, published)
+    assert fetch(host, published, "lan") == fetch(host, published) == "web"
+    traced = stack.json("trace", "other", HOST, "--tcp", "8080", code=2)
+    assert "blocked by acl vms rule 1" in traced["sentence"]
+    stack.cli("trace", "web", HOST, "--tcp", "8080")
+    stack.cli("verify")
+    # The denial also knows the VM by its MAC address.
+    other.run("killall udhcpc; ip address flush eth0; ip address add 192.168.122.9/24 dev eth0")
+    other.run(f"ip route add default via {GATEWAY}")
+    reaches(other, HOST)
+    assert not gets_page(other, published)
+
+
+def test_a_dnat_rule_of_the_host_still_leads_from_one_vm_to_another(host, stack):
+    web, other = start_guests(host)
+    set_br_netfilter(host, 1)
+    host.run("nft", OWN_NAT)
+
+    def assert_all_paths_work():
+        for address in (f"{HOST}:8080", f"{HOST}:8081", WEB):
+            until(lambda to=address: gets_page(other, to), f"a page from {address}", scaled(20))
+
+    assert_all_paths_work()
+    adopt(host)
+    assert_all_paths_work()
+    assert f"{OTHER}:" in web.run("netstat -tn")[1]
+    assert not stack.get("/status")["problems"]
+    deny_other(stack)
+    assert not gets_page(other, f"{HOST}:8080")
+
+
+def add_namespaces(host, text, addresses):
+    """Add endpoints to the adopted network whose sockets the test can hold."""
+    for name, address in addresses.items():
+        nic = f"{{network: default, ip: {address}/24}}"
+        node = f"  {name}: {{kind: namespace, bridge: ovs-default, interfaces: {{eth0: {nic}}}}}\n"
+        text = text.replace("\nnodes:\n", f"\nnodes:\n{node}")
+    host.stack.apply_text(text)
+    for name in addresses:
+        host.run("ip", "-n", name, "route", "replace", "default", "via", GATEWAY)
+
+
+def open_udp(host, namespace):
+    opened = open_socket(host.machine.path(f"/run/netns/{namespace}"), socket.SOCK_DGRAM)
+    opened.settimeout(scaled(1))
+    return opened
+
+
+def test_replies_return_through_the_host_for_a_limited_number_of_connections(host, stack):
+    start_default(host, DEFAULT)
+    set_br_netfilter(host, 0)
+    host.run("nft", OWN_NAT)
+    add_namespaces(host, adopt(host), {"web": WEB, "other": OTHER, "noisy": "192.168.122.22"})
+    set_br_netfilter(host, 1)  # Docker starts after the daemon.
+
+    def is_echoed(size):
+        with open_udp(host, "web") as server, open_udp(host, "other") as client, suppress(TimeoutError):
+            server.bind(("", 80))
+            client.connect((HOST, 8080))
+            client.send(bytes(size))
+            server.sendto(*server.recvfrom(size))
+            return len(client.recv(size)) == size
+        return False
+
+    def count_noisy_flows():
+        return stack.ofctl("dump-flows", "ovs-default", f"table={HOST_REPLIES.id}").count("=192.168.122.22")
+
+    until(lambda: is_echoed(10), "a datagram gets its reply")
+    assert is_echoed(2900)
+    with open_udp(host, "noisy") as noisy:
+        ports = iter(range(1, 65536))
+
+        def has_filled_its_share():
+            for port in islice(ports, 512):
+                noisy.sendto(b"", (WEB, port))
+            return count_noisy_flows() >= MAX_CONNECTIONS
+
+        host.run("ip", "-n", "noisy", "route", "add", WEB, "via", GATEWAY)
+        host.run("ip", "netns", "exec", "noisy", "sysctl", "net.ipv4.conf.eth0.accept_redirects=0")
+        until(has_filled_its_share, "the switch has learned all that it may", scaled(60))
+        has_filled_its_share()
+    assert is_echoed(10)
+    assert count_noisy_flows() == MAX_CONNECTIONS
