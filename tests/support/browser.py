@@ -25,6 +25,9 @@ RECOVERY_TIMEOUT_MS = scaled(120) * 1000
 FAILED_REQUEST = "Failed to load resource"
 """The message that Chromium itself logs for a request that fails or that has an error status."""
 
+DROPPED_REQUEST = r"net::ERR_NETWORK_CHANGED \(.*/api/v1/"
+"""Chromium logs this when a topology changes its computer's addresses. The web UI repeats the request."""
+
 expect.set_options(timeout=TIMEOUT_MS)
 
 
@@ -53,6 +56,7 @@ def open_page(
     Fail at the end if the console showed a warning or an error that matches no pattern in `expected`.
     """
     complaints: list[str] = []
+    expected = (*expected, DROPPED_REQUEST)
 
     def record(message: ConsoleMessage) -> None:
         text = f"{message.text} ({message.location['url']})"

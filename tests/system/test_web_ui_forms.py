@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Route, expect
 
 from tests.support.browser import FAILED_REQUEST, assert_accessible, rows, show
 from tests.support.browser_editor import apply_and_keep, button, changed_lines, preview
@@ -349,6 +350,28 @@ def test_a_form_that_cannot_be_loaded_asks_for_a_reload(open_office: OpenOffice)
     show(page, "routers/nat")
     button(page, "Add port forward").click()
     expect(page.get_by_role("alert")).to_contain_text("Reload the page")
+
+
+def test_a_change_is_made_once_although_the_browser_drops_its_requests(open_office: OpenOffice) -> None:
+    """Chromium drops its waiting requests whenever its computer gets or loses an address."""
+    office = open_office(expected=("ERR_FAILED",))
+    dropped = []
+
+    def drop_first_reply(route: Route) -> None:
+        request = route.request
+        if request.method == "GET" or (request.method, request.url) in dropped:
+            route.continue_()
+            return
+        dropped.append((request.method, request.url))
+        route.fetch()
+        route.abort()
+
+    office.page.route(re.compile("/api/v1/topologies"), drop_first_reply)
+    show(office.page, "networks")
+    change_with_form(office.page, "Change network db", {"Subnets": "10.9.0.0/24"})
+    assert {method for method, _ in dropped} == {"POST", "PUT"}
+    assert office.run("vswitchctl export office") == office.text.replace("10.2.0.", "10.9.0.")
+    assert len(json.loads(office.run("vswitchctl history office --json"))) == 2
 
 
 def test_a_floating_ip_is_added_changed_and_deleted(open_office: OpenOffice) -> None:

@@ -24,7 +24,14 @@ from vswitchctl.model.views.api_requests import MAYBE_CHANGED, stores_change
 from vswitchctl.runtime.differences import look_up_each
 from vswitchctl.web_ui.files import Page
 
-FORWARDED_REQUEST_HEADERS = ("accept", "content-type", "if-match", "if-none-match", "last-event-id")
+FORWARDED_REQUEST_HEADERS = (
+    "accept",
+    "content-type",
+    "idempotency-key",
+    "if-match",
+    "if-none-match",
+    "last-event-id",
+)
 """The HTTP request headers that the proxy forwards from the browser to the daemon.
 
 Authorization is not forwarded, because the proxy authenticates with the CLI's credentials.

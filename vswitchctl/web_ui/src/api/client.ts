@@ -54,11 +54,23 @@ function storesChange({ method, url }: Request): boolean {
   return method === "POST" ? !STORES_NOTHING.test(new URL(url).pathname) : method !== "GET";
 }
 
+/**
+ * Send a request, and repeat it once if no reply comes. Chromium drops its waiting requests with
+ * ERR_NETWORK_CHANGED when its computer gets or loses an address, which a change of the topology can cause.
+ */
+function fetchTwice(request: Request): Promise<Response> {
+  if (storesChange(request)) {
+    const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+    request.headers.set("Idempotency-Key", key);
+  }
+  return fetch(request.clone()).catch(() => fetch(request));
+}
+
 async function send(request: Request): Promise<Response> {
   const secret = token.peek();
   if (!secret) throw new ApiError(401, "you are not logged in");
   request.headers.set("Authorization", `Bearer ${secret}`);
-  const response = await fetch(request).catch((error) => {
+  const response = await fetchTwice(request).catch((error) => {
     if (request.signal.aborted) throw error;
     // A browser does not say whether a failed request was sent.
     const doubt = storesChange(request)
