@@ -1,4 +1,4 @@
-"""The flows that apply a receiver's denials to a sender whom NAT would hide. See docs/design/acls.md.
+"""The flows that apply a receiver's denials to a sender that NAT would hide. See docs/design/acls.md.
 
 They run where the sender is last known: just after source NAT, whose connection still has the real address,
 or on the link from an adopted network to its host. Table hairpin selects the ACLs of each receiver in turn,

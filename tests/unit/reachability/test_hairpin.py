@@ -1,4 +1,4 @@
-"""The assertions know that a denial holds for a sender whom NAT hides."""
+"""The assertions know that a denial holds for a sender that NAT hides."""
 
 from __future__ import annotations
 

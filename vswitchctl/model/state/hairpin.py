@@ -1,4 +1,4 @@
-"""The input for the flows that apply a denial to a sender whom NAT hides from the receiver."""
+"""The input for the flows that apply a denial to a sender that NAT hides from the receiver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Query whose denials must hold although NAT hides the sender. See docs/design/acls.md."""
+"""Query the denials that must hold although NAT hides the sender. See docs/design/acls.md."""
 
 from __future__ import annotations
 
