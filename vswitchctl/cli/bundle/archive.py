@@ -18,9 +18,8 @@ import typer
 import vswitchctl
 from vswitchctl.cli.bundle.collect import MAX_BYTES, collect
 from vswitchctl.cli.bundle.folder import Folder
-from vswitchctl.cli.bundle.sources import ThroughDaemon, WithoutDaemon
+from vswitchctl.cli.bundle.sources import ThroughDaemon
 from vswitchctl.cli.common import context
-from vswitchctl.daemon.launch import running_settings
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.views.common import View
 from vswitchctl.pki.private_file import write_private
@@ -66,6 +65,10 @@ def _collect(ctx: typer.Context) -> list[Folder]:
     except Unreachable as error:
         if not isinstance(daemon, Path):  # This computer's files say nothing about a remote daemon.
             raise
+        # These imports load most of the daemon, which takes a second.
+        from vswitchctl.cli.bundle.without_daemon import WithoutDaemon
+        from vswitchctl.daemon.launch import running_settings
+
         settings = running_settings(context.settings(ctx))
         with closing(WithoutDaemon(settings, error.message)) as files:
             return collect(files, settings.host if host == "." else host)

@@ -31,7 +31,7 @@ from vswitchctl.cluster.daemons.api_errors import (
 from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence, is_switched_off
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
-from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER, TENANT_HEADER, PeerRequest, StoredHost
+from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER, NDJSON_TYPE, TENANT_HEADER, PeerRequest, StoredHost
 from vswitchctl.model.views.api_requests import ORIGIN_HEADER
 from vswitchctl.model.views.tokens import CALLER, acts_for_viewer
 from vswitchctl.pki.directory import Directory
@@ -101,8 +101,6 @@ MAX_ERROR_BYTES = 2**24
 
 MAX_IN_MEMORY_BYTES = 2**20
 """A reply of more than this many bytes (before decompression) is buffered in a temporary file."""
-
-NDJSON_TYPE = "application/x-ndjson"
 
 ALERTS = {
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": (

@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 
 from vswitchctl.runtime.time_scale import scaled
 
+NDJSON_TYPE: Final = "application/x-ndjson"
+
 KEEP_OPEN_HEADER: Final = "vswitchctl-keep-open"
 """With this header, another host asks that its connection stay open until its next periodic request."""
 
