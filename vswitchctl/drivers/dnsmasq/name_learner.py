@@ -7,16 +7,20 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from vswitchctl.drivers.dnsmasq.dns_answers import read_answers
 from vswitchctl.drivers.dnsmasq.instance import Instance
 from vswitchctl.drivers.dnsmasq.lookups import UNLISTED, Journal, Key, Lookups
-from vswitchctl.drivers.dnsmasq.name_flows import Expiries, NameFlows
-from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, ClosedAddresses, Lookup, NameRules
 from vswitchctl.runtime.time_scale import scaled
+
+if TYPE_CHECKING:
+    from vswitchctl.drivers.dnsmasq.name_flows import Expiries, NameFlows
+
+FindFlows = Callable[[str, str, int], "NameFlows"]
+"""Returns the flows for a bridge, a network and the network's tag."""
 
 FLOW_TIMEOUT: Final = scaled(1.0)
 """A reply waits at most this many seconds for its flows, so that names resolve even if the switch hangs."""
@@ -35,10 +39,10 @@ CHECK_INTERVAL: Final = 10.0
 class NameLearner:
     """Holds the answers of one network, and keeps their flows on the bridges. It runs in the event loop."""
 
-    def __init__(self, directory: Path, network: str, openflow: OpenFlowDriver, rules: NameRules) -> None:
+    def __init__(self, directory: Path, network: str, find_flows: FindFlows, rules: NameRules) -> None:
         self._directory = directory
         self._network = network
-        self._openflow = openflow
+        self._find_flows = find_flows
         self._journal = Journal(directory, network, rules.tenant)
         self._bridges: dict[str, Instance] = {}
         self._former_bridges: set[str] = set()
@@ -159,7 +163,7 @@ class NameLearner:
             if changed:
                 found = {key: self._lookups.get(key) for key in changed}
                 expiries = {key: lookup.expires if lookup else 0.0 for key, lookup in found.items()}
-                await self._send(NameFlows.change, expiries)
+                await self._send(expiries, restores=False)
             self._installing.set()
             if self._must_restore or time.monotonic() >= next_check:
                 self._must_restore = False
@@ -172,19 +176,19 @@ class NameLearner:
                 await asyncio.to_thread(self._flows(bridge).restore, {})
             self._former_bridges.discard(bridge)
         expiries = {(pattern, lookup.value): lookup.expires for pattern, lookup in self._lookups.items()}
-        await self._send(
-            NameFlows.restore, {key: expires for key, expires in expiries.items() if self._needs_flow(key)}
-        )
+        needed = {key: expires for key, expires in expiries.items() if self._needs_flow(key)}
+        await self._send(needed, restores=True)
 
-    async def _send(self, method: Callable[[NameFlows, Expiries], None], expiries: Expiries) -> None:
+    async def _send(self, expiries: Expiries, *, restores: bool) -> None:
         for bridge, instance in tuple(self._bridges.items()):
+            flows = self._flows(bridge)
             try:
-                await asyncio.to_thread(method, self._flows(bridge), expiries)
+                await asyncio.to_thread(flows.restore if restores else flows.change, expiries)
             except VswitchctlError as error:
                 instance.report_name_problem(error.message)
             else:
-                if method is NameFlows.restore:
+                if restores:
                     instance.report_name_problem(self._journal_problem)
 
     def _flows(self, bridge: str) -> NameFlows:
-        return NameFlows(self._openflow, bridge, self._network, self.rules.tag)
+        return self._find_flows(bridge, self._network, self.rules.tag)

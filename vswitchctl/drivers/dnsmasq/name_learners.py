@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from vswitchctl.drivers.dnsmasq.instance import NAME_RULES, Instance, RelayInput, list_instances
 
 if TYPE_CHECKING:
+    from vswitchctl.drivers.dnsmasq.name_flows import NameFlows
     from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
     from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 
@@ -28,8 +29,12 @@ class NameLearners:
 
     def load_libraries(self) -> None:
         """Import the libraries now if a network needs them, so that no query waits for that."""
-        if any(instance.read_relay_input() for instance in list_instances(self._directory)):
-            import_module("vswitchctl.drivers.dnsmasq.name_learner")
+        for instance in list_instances(self._directory):
+            found = instance.read_relay_input()
+            if found:
+                import_module("vswitchctl.drivers.dnsmasq.name_learner")
+            if found and found.rules.patterns:
+                import_module("vswitchctl.drivers.dnsmasq.name_flows")
 
     def find(self, instance: Instance) -> NameLearner | None:
         """Return the learner of a dnsmasq. A query may overtake the signal that its rules are new."""
@@ -57,11 +62,24 @@ class NameLearners:
             learner = self._by_network.get(network) or self._start(newest)
             learner.follow(newest.rules, {found.bridge: instance for instance, found in inputs.items()})
             self._by_namespace |= {instance.namespace: learner for instance in inputs}
-        if self._openflow is not None:
-            self._openflow.connect({name for one in self._by_network.values() for name in one.bridges})
+        bridges = {name for one in self._by_network.values() for name in one.bridges}
+        if bridges or self._openflow is not None:
+            self._start_openflow().connect(bridges)
 
     def _start(self, found: RelayInput) -> NameLearner:
         from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
+
+        learner = NameLearner(self._directory, found.network, self._find_flows, found.rules)
+        self._by_network[found.network] = learner
+        return learner
+
+    def _find_flows(self, bridge: str, network: str, tag: int) -> NameFlows:
+        from vswitchctl.drivers.dnsmasq.name_flows import NameFlows
+
+        return NameFlows(self._start_openflow(), bridge, network, tag)
+
+    def _start_openflow(self) -> OpenFlowDriver:
+        """Return the driver. An audit needs no flows, so only the first DNS rule starts it."""
         from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 
         if self._openflow is None:
@@ -72,9 +90,7 @@ class NameLearners:
                     loop.call_soon_threadsafe(self._restore_flows, bridge)
 
             self._openflow = OpenFlowDriver(lambda: self._sockets, on_session=on_session)
-        learner = NameLearner(self._directory, found.network, self._openflow, found.rules)
-        self._by_network[found.network] = learner
-        return learner
+        return self._openflow
 
     def _restore_flows(self, bridge: str) -> None:
         for learner in self._by_network.values():
