@@ -30,7 +30,7 @@ from vswitchctl.reachability.parties import Party
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import FILTERED
 from vswitchctl.reachability.stations import Station
-from vswitchctl.topology.queries.routing import find_router
+from vswitchctl.topology.queries.hairpin import find_tenants
 
 FIRST_STATION: Final = EVERY_ADDRESS.edges[-1]
 """The IDs of the stations begin behind the last IPv6 address, so that one set can hold both kinds."""
@@ -145,14 +145,9 @@ class Group:
         return self.states[0].primary & self.states[-1].primary
 
     @cached_property
-    def router_tenants(self) -> set[str]:
-        """Return the tenants that the router of the stations serves before or after the change."""
-        tenants = set[str]()
-        for state in self.states:
-            router = find_router(state.site.topology, state.port.network)
-            if router:
-                tenants.update((router.tenant, *router.connects))
-        return tenants
+    def tenants(self) -> set[str]:
+        """Return the tenants whose rules can name the stations behind NAT, before or after the change."""
+        return set[str]().union(*(find_tenants(one.site.topology, one.port.network) for one in self.states))
 
     def ids_of(self, state: GroupState, addresses: Ranges, hidden: Ranges) -> IdsByKind:
         """Return the IDs of some addresses by their kinds, without the `hidden` addresses."""
