@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
+from vswitchctl.compiler.gc_pause import without_collecting
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.path import Appctl
 from vswitchctl.drivers.conntrack.dump import dump_connections
@@ -128,6 +129,7 @@ class ConnectionService:
         self._appctl = appctl
         self._translates = translates
 
+    @without_collecting
     def connections(self, query: ConnectionQuery) -> tuple[ConnectionView, ...]:
         """Return the matching connections, sorted by topology, interface, protocol and addresses.
 
