@@ -36,6 +36,7 @@ from vswitchctl.pipeline.registers import LEARN, MESH, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import (
     ARP_ND,
     CLASSIFY,
+    CLIENT_PORT,
     FORWARD_REPLY,
     GATEWAY,
     HOST_REPLIES,
@@ -71,7 +72,7 @@ class Adopted(BuiltFromParts):
     """The app for adopted networks. It adds no flows to other bridges."""
 
     name: str = "adopted"
-    tables: tuple[Table, ...] = (FORWARD_REPLY, HOST_REPLIES)
+    tables: tuple[Table, ...] = (FORWARD_REPLY, HOST_REPLIES, CLIENT_PORT)
     reads: tuple[str, ...] = ("macs", "ports", "services", "features")
 
     def parts(self, switch: Switch) -> Iterator[Part]:

@@ -7,6 +7,7 @@ docs/design/adoption.md.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from ipaddress import IPv4Address
 
 from vswitchctl.model.flow import Flow
@@ -14,12 +15,12 @@ from vswitchctl.model.state.adopted_networks import AdoptedHost, AdoptedNetwork
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, Spec, copy_spec, learn, load_spec, resubmit
+from vswitchctl.pipeline.actions import Action, copy_spec, learn, load, load_spec, move, resubmit
 from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, flow
-from vswitchctl.pipeline.registers import NETWORK
-from vswitchctl.pipeline.tables import GATEWAY, HOST_REPLIES, L2_LEARNING
+from vswitchctl.pipeline.registers import NETWORK, SCRATCH, SERVED_BY_HOST
+from vswitchctl.pipeline.tables import CLIENT_PORT, GATEWAY, HOST_REPLIES, L2_LEARNING
 
 # The priorities in table gateway, below all flows for a router.
 FROM_HOST_ITSELF = 14
@@ -28,13 +29,19 @@ FROM_OTHER_CLIENT = 12
 FROM_LINK = 11
 MAY_BE_REPLY = 10
 
-MAX_CONNECTIONS = 4096
+# The priorities in table host_replies.
+CONNECTION = 1
+SERVICE = 0
+
+MAX_FLOWS = 4096
 """The limit of learned flows for each NIC, and for all other addresses together."""
 
-# The seconds for which a flow outlasts its last reply. The first two are from RFC 5382 and RFC 4787.
+# The seconds for which a flow outlasts its traffic. The first two are from RFC 5382 and RFC 4787.
 TCP_TIMEOUT = 7440
 UDP_TIMEOUT = 120
 CLOSED_TIMEOUT = 10
+
+_PORTS = {f.PROTO_TCP: (f.TCP_SRC, f.TCP_DST), f.PROTO_UDP: (f.UDP_SRC, f.UDP_DST)}
 
 
 def host_reply_parts(switch: Switch, network: AdoptedNetwork) -> Iterator[Part]:
@@ -63,7 +70,13 @@ def _network_flows(owner: Owner, tag: int, host: AdoptedHost, link: int) -> Iter
     )
     yield from _learning_flows(owner, FROM_OTHER_CLIENT, from_link, host)
     yield flow(GATEWAY, FROM_LINK, from_link, (), L2_LEARNING, cookie=mark)
-    yield flow(GATEWAY, MAY_BE_REPLY, neighbours, [resubmit(HOST_REPLIES)], L2_LEARNING, cookie=mark)
+    look_up = [resubmit(HOST_REPLIES), resubmit(CLIENT_PORT)]
+    yield flow(GATEWAY, MAY_BE_REPLY, neighbours, look_up, L2_LEARNING, cookie=mark)
+    # Reading the port makes it a part of the datapath's flow. A wider flow of a direct connection would carry
+    # the first reply past a newly learned flow, because Open vSwitch revalidates too late.
+    for protocol, (_, destination) in _PORTS.items():
+        match: Match = {NETWORK: tag, SERVED_BY_HOST: 1, f.ETH_TYPE: f.ETH_TYPE_IPV4, f.IP_PROTO: protocol}
+        yield flow(CLIENT_PORT, 0, match, [move(destination, SCRATCH), load(SCRATCH, 0)], cookie=mark)
 
 
 def _client_flows(
@@ -81,33 +94,31 @@ def _client_flows(
 
 
 def _learning_flows(owner: Owner, priority: int, from_link: Match, host: AdoptedHost) -> Iterator[Flow]:
-    tcp_ports = [copy_spec(f.TCP_DST, f.TCP_SRC), copy_spec(f.TCP_SRC, f.TCP_DST)]
-    udp_ports = [copy_spec(f.UDP_DST, f.UDP_SRC), copy_spec(f.UDP_SRC, f.UDP_DST)]
-    # A flow sees the port 0 in every fragment.
-    fragments = [copy_spec(0, f.UDP_SRC), copy_spec(0, f.UDP_DST)]
-    for protocol, replies in ((f.PROTO_TCP, [tcp_ports]), (f.PROTO_UDP, [udp_ports, fragments])):
+    for protocol in _PORTS:
         match: Match = {**from_link, f.ETH_SRC: host.mac, f.IP_PROTO: protocol}
-        actions = [_learn_reply(owner, host, protocol, ports) for ports in replies]
+        actions = list(_learn_replies(owner, host, protocol))
         yield flow(GATEWAY, priority, match, actions, L2_LEARNING, cookie=cookie(owner))
 
 
-def _learn_reply(owner: Owner, host: AdoptedHost, protocol: int, ports: Sequence[Spec]) -> Action:
-    specs = [
+def _learn_replies(owner: Owner, host: AdoptedHost, protocol: int) -> Iterator[Action]:
+    source, destination = _PORTS[protocol]
+    replies = [
         copy_spec(NETWORK, NETWORK),
         copy_spec(f.ETH_TYPE_IPV4, f.ETH_TYPE),
         copy_spec(f.IPV4_DST, f.IPV4_SRC),
         copy_spec(f.IPV4_SRC, f.IPV4_DST),
         copy_spec(protocol, f.IP_PROTO),
-        *ports,
-        load_spec(host.mac, f.ETH_DST),
     ]
-    is_tcp = protocol == f.PROTO_TCP
-    return learn(
-        HOST_REPLIES,
-        0,
-        specs,
-        idle_timeout=TCP_TIMEOUT if is_tcp else UDP_TIMEOUT,
-        fin_idle_timeout=CLOSED_TIMEOUT if is_tcp else 0,
-        cookie=cookie(owner, LEARNED_RULE),
-        limit=MAX_CONNECTIONS,
-    )
+    of_service = [*replies, copy_spec(destination, source)]
+    to_host = load_spec(host.mac, f.ETH_DST)
+    of_connection = [*of_service, copy_spec(source, destination), to_host]
+    add = partial(learn, HOST_REPLIES, cookie=cookie(owner, LEARNED_RULE), limit=MAX_FLOWS)
+    if protocol == f.PROTO_TCP:
+        yield add(CONNECTION, of_connection, idle_timeout=TCP_TIMEOUT, fin_idle_timeout=CLOSED_TIMEOUT)
+    else:
+        yield add(CONNECTION, of_connection, idle_timeout=UDP_TIMEOUT)
+        # A flow sees the port 0 in every fragment.
+        of_fragments = [*replies, copy_spec(0, source), copy_spec(0, destination), to_host]
+        yield add(CONNECTION, of_fragments, idle_timeout=UDP_TIMEOUT)
+    timeout = TCP_TIMEOUT if protocol == f.PROTO_TCP else UDP_TIMEOUT
+    yield add(SERVICE, [*of_service, load_spec(1, SERVED_BY_HOST)], hard_timeout=timeout)

@@ -8,7 +8,7 @@ from itertools import islice
 
 import pytest
 
-from openflow_apps.switching.host_replies import MAX_CONNECTIONS
+from openflow_apps.switching.host_replies import MAX_FLOWS
 from tests.support.installed.sockets import open_socket
 from tests.support.vms.adoption import GATEWAY, HOST, fetch, reaches, start_default
 from tests.support.vms.hypervisor import Nic
@@ -131,10 +131,10 @@ def test_replies_return_through_the_host_for_a_limited_number_of_connections(hos
     add_namespaces(host, adopt(host), {"web": WEB, "other": OTHER, "noisy": "192.168.122.22"})
     set_br_netfilter(host, 1)  # Docker starts after the daemon.
 
-    def is_echoed(size):
+    def is_echoed(size, to=(HOST, 8080)):
         with open_udp(host, "web") as server, open_udp(host, "other") as client, suppress(TimeoutError):
             server.bind(("", 80))
-            client.connect((HOST, 8080))
+            client.connect(to)
             client.send(bytes(size))
             server.sendto(*server.recvfrom(size))
             return len(client.recv(size)) == size
@@ -145,17 +145,20 @@ def test_replies_return_through_the_host_for_a_limited_number_of_connections(hos
 
     until(lambda: is_echoed(10), "a datagram gets its reply")
     assert is_echoed(2900)
+    for _ in range(50):  # The datapath's flows for direct connections must not take the other replies.
+        assert is_echoed(10, (WEB, 80))
+        assert is_echoed(10)
     with open_udp(host, "noisy") as noisy:
         ports = iter(range(1, 65536))
 
         def has_filled_its_share():
             for port in islice(ports, 512):
                 noisy.sendto(b"", (WEB, port))
-            return count_noisy_flows() >= MAX_CONNECTIONS
+            return count_noisy_flows() >= MAX_FLOWS
 
         host.run("ip", "-n", "noisy", "route", "add", WEB, "via", GATEWAY)
         host.run("ip", "netns", "exec", "noisy", "sysctl", "net.ipv4.conf.eth0.accept_redirects=0")
         until(has_filled_its_share, "the switch has learned all that it may", scaled(60))
         has_filled_its_share()
     assert is_echoed(10)
-    assert count_noisy_flows() == MAX_CONNECTIONS
+    assert count_noisy_flows() == MAX_FLOWS

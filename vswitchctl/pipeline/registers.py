@@ -194,6 +194,9 @@ HAIRPIN_FROM = Bits(REG[5], offset=11, width=2, name="hairpin_from")
 HAIRPIN_PORT = Bits(METADATA, offset=0, width=16, name=SCRATCH.name)
 """In table hairpin_rules, the destination port with which the packet would reach its receiver."""
 
+SERVED_BY_HOST = Bits(REG[5], offset=13, width=1, name="served_by_host")
+"""This bit is set if the packet's destination has lately reached its source port through the host."""
+
 NEXT_MTU = Bits(REG[5], offset=16, width=16, name="next_mtu")
 """The MTU of the network that the packet is routed to."""
 
@@ -249,5 +252,6 @@ REGISTERS: dict[str, Bits] = {
         DNS_UNLABELLED,
         DNS_LABELLED,
         HAIRPIN_FROM,
+        SERVED_BY_HOST,
     )
 }
