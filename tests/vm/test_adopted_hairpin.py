@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from contextlib import suppress
-from itertools import islice
+from itertools import count, islice
 
 import pytest
 
@@ -131,9 +131,12 @@ def test_replies_return_through_the_host_for_a_limited_number_of_connections(hos
     add_namespaces(host, adopt(host), {"web": WEB, "other": OTHER, "noisy": "192.168.122.22"})
     set_br_netfilter(host, 1)  # Docker starts after the daemon.
 
+    client_ports = count(40000)  # Two exchanges with the same port would have the same replies.
+
     def is_echoed(size, to=(HOST, 8080)):
         with open_udp(host, "web") as server, open_udp(host, "other") as client, suppress(TimeoutError):
             server.bind(("", 80))
+            client.bind(("", next(client_ports)))
             client.connect(to)
             client.send(bytes(size))
             server.sendto(*server.recvfrom(size))
