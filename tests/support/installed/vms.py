@@ -45,6 +45,8 @@ class Vm:
         self.host = host
         self._console = Console(host.path(self._socket))
         self._console.wait_for_shell(BOOT_TIMEOUT)
+        # QEMU could otherwise corrupt the VM in its next migration (see `GuestLab.migrate_command`).
+        host.run(f"virsh migrate-setmaxdowntime {self.name} 5000")
 
     def run(self, command: str) -> str:
         """Run a command that must succeed in the VM, and return its output."""
