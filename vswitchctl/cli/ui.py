@@ -176,9 +176,11 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
 def _listen(port: int) -> socket.socket:
     """Listen on a port of the loopback address, or on the first free one. Raise Conflict."""
+    from vswitchctl.http_server.tls import bind_tcp
+
     for candidate in [port] if port else range(FIRST_PORT, 65536):
-        with suppress(OSError):
-            return socket.create_server(("127.0.0.1", candidate))
+        with suppress(UserError):
+            return bind_tcp(f"127.0.0.1:{candidate}")
     raise Conflict(
         f"port {port} on the loopback address is already in use", "choose another port with --port"
     )

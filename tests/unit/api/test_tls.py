@@ -19,6 +19,7 @@ from tests.support.api.served_api import DEADLINE, document, new_app
 from tests.support.api.served_tls import ServedTls, host_files, served_tls, tls_api
 from vswitchctl.api.middleware.sessions import Sessions
 from vswitchctl.api.server import ApiServer, Tcp
+from vswitchctl.cli import ui
 from vswitchctl.errors import Conflict, UserError
 from vswitchctl.http_server.peer import Peer
 from vswitchctl.http_server.tls import TlsFiles, bind_tcp, parse_address
@@ -410,3 +411,13 @@ def test_only_the_unix_socket_can_name_a_user(api: ServedTls) -> None:
             for client, user in ((root, "alice"), (root, 'x" from=y'), (http, "alice"))
         ]
     assert names == ["user alice", f"uid {os.geteuid()}", f"token {secret.split('_')[1]}"]
+
+
+@pytest.mark.parametrize(
+    "listen", [lambda: bind_tcp("127.0.0.1:0"), lambda: ui._listen(0)], ids=["api", "ui"]
+)
+def test_the_body_of_a_reply_does_not_wait_for_the_acknowledgement_of_its_head(listen) -> None:
+    with listen() as listener, socket.create_connection(listener.getsockname()):
+        listener.setblocking(True)
+        with listener.accept()[0] as accepted:
+            assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
