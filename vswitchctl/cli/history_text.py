@@ -36,7 +36,7 @@ def describe_impact(view: GenerationImpact, *, verbose: bool) -> Iterator[str]:
         *change_lines(declared.changes, verbose=verbose),
         *address_lines(declared.addresses, verbose=verbose),
     ]
-    lines += traffic_lines(declared, verbose=verbose, is_plan=False)
+    lines += traffic_lines(declared, verbose=verbose, offers_impact=False)
     yield from map(without_styles, lines)
     if view.joined_vms:
         yield f"note: {_JOINED_VMS}"

@@ -171,7 +171,7 @@ def _closing_lines(view: PlanView, verbose: bool, document: object) -> Iterator[
     yield from address_lines(declared.addresses, verbose=verbose)
     affects_network = any(not change.cosmetic for change in declared.changes)
     if affects_network:
-        yield from traffic_lines(declared, verbose=verbose)
+        yield from traffic_lines(declared, verbose=verbose, offers_impact=view.impact is None)
     elif view.changes or view.flows:
         yield [(_repair_text(view, verbose), "yellow")]
     yield from impact_details

@@ -125,7 +125,7 @@ def address_lines(changes: Sequence[AddressChange], *, verbose: bool) -> Iterato
         yield [(f"the addresses of {omitted} change; add --verbose to list all changes", "")]
 
 
-def traffic_lines(declared: DeclaredPlan, *, verbose: bool, is_plan: bool = True) -> Iterator[Line]:
+def traffic_lines(declared: DeclaredPlan, *, verbose: bool, offers_impact: bool = True) -> Iterator[Line]:
     """Yield the summary of a plan's impact on traffic, beginning with what is newly open to the outside."""
     heading = ("Impact on traffic:", "bold")
     changes = declared.traffic
@@ -136,7 +136,7 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool, is_plan: bool = True
     elif changes is None:  # The comparison did not finish, so show the changes that it found.
         changes = declared.partial_traffic
         extent = "not computed beyond these lines" if changes else "not computed"
-        remedy = " Run vswitchctl plan with --impact, or make a smaller change." if is_plan else ""
+        remedy = " Run vswitchctl plan with --impact, or make a smaller change." if offers_impact else ""
         yield [heading, (f" {extent}, because the comparison takes too much work.{remedy}", "")]
     elif changes:
         yield [heading]
@@ -144,7 +144,7 @@ def traffic_lines(declared: DeclaredPlan, *, verbose: bool, is_plan: bool = True
         yield [heading, (" unknown.", "")]
     else:
         yield [heading, (" the same traffic is allowed as before.", "")]
-    yield from _changed_traffic_lines(changes, verbose=verbose, is_plan=is_plan)
+    yield from _changed_traffic_lines(changes, verbose=verbose, offers_impact=offers_impact)
     if not_compared:
         names = "; ".join(first_lines(not_compared, MAX_LINES, "change"))
         text = f"  Other traffic may change too, because these changes were not fully compared: {names}"
@@ -169,7 +169,7 @@ def _is_opening(change: TrafficChange) -> bool:
 
 
 def _changed_traffic_lines(
-    changes: Sequence[TrafficChange], *, verbose: bool, is_plan: bool
+    changes: Sequence[TrafficChange], *, verbose: bool, offers_impact: bool
 ) -> Iterator[Line]:
     """Yield the lines of short sections, and summarize long ones. No opening to the outside is left out."""
     today = [change for change in changes if not _awaits_vm(change)]
@@ -201,7 +201,7 @@ def _changed_traffic_lines(
         for text in texts:
             yield [(f"  {section.label:6} ", section.style), (text, "")]
     if is_shortened:
-        hint = f"--impact gives details, and {_VERBOSE_HINT}" if is_plan else _VERBOSE_HINT
+        hint = f"--impact gives details, and {_VERBOSE_HINT}" if offers_impact else _VERBOSE_HINT
         yield [(f"  This is a summary of {len(changes)} lines; {hint}.", "")]
 
 

@@ -12,6 +12,7 @@ from vswitchctl.changes.declared.view import declared_plan, with_declared_plan
 from vswitchctl.changes.traffic import summary
 from vswitchctl.changes.traffic.words import describe_services
 from vswitchctl.cli.impact_text import impact_lines
+from vswitchctl.cli.plan import show_plan
 from vswitchctl.cli.plan_text import change_lines, traffic_lines, without_styles
 from vswitchctl.cli.traffic_summary import summary_text
 from vswitchctl.model.state.intent import Stored
@@ -373,6 +374,15 @@ def test_the_impact_at_the_work_limit_explains_its_lines_and_counts_them_as_a_mi
     impact = with_declared_plan(view, None, stored(SITE)).impact
     assert impact.lines[0].reason == "rule 1 of ACL 'mail' allows the packet"
     assert next(impact_lines(impact)).startswith("Impact: the change allows at least ")
+
+
+def test_a_plan_with_the_impact_does_not_recommend_that_option(capsys):
+    empty = ImpactView(gained=0, lost=0, ending=0, lines=(), most_flows=1)
+    view = PlanView(topology="t", generation=0, changes=(), impact=empty)
+    show_plan(with_declared_plan(view, None, stored((TOPOLOGIES / "web-shop.yaml").read_text())))
+    output = capsys.readouterr().out
+    assert "This is a summary" in output
+    assert "--impact" not in output
 
 
 def plain_lines(old: str | None, new: str) -> list[str]:
