@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import socket
+import time
 from contextlib import suppress
 from itertools import count, islice
+from pathlib import Path
 
 import pytest
 
 from openflow_apps.switching.host_replies import MAX_FLOWS
-from tests.support.installed.sockets import open_socket
+from tests.support.installed.sockets import accept, assert_echoes, listen, open_socket
 from tests.support.vms.adoption import GATEWAY, HOST, fetch, reaches, start_default
 from tests.support.vms.hypervisor import Nic
 from tests.support.waiting import until
@@ -33,6 +35,11 @@ table ip own {{
     meta l4proto tcp ct original proto-dst 8081 masquerade; }}
   chain through {{ type filter hook forward priority 0; ct state invalid drop; }}
 }}
+"""
+BYSTANDER = """
+ip link add stays up type veth peer name bystander; ip link set bystander up; ip link set stays master virbr0
+nft 'table bridge bystander { counter seen {}; chain out { type filter hook output priority 0
+    oifname stays meta l4proto tcp counter name seen; }; }'
 """
 
 
@@ -105,6 +112,55 @@ def test_a_dnat_rule_of_the_host_still_leads_from_one_vm_to_another(host, stack)
     assert not stack.get("/status")["problems"]
     deny_other(stack)
     assert not gets_page(other, f"{HOST}:8080")
+
+
+def list_static_macs(host):
+    entries = host.run("bridge", "fdb", "show", "br", "virbr0").splitlines()
+    return {entry.split()[0] for entry in entries if "static" in entry}
+
+
+def count_flooded_segments(host, guest, port):
+    """Let the host talk to a guest for longer than the ageing time, and count what a bystander sees of it."""
+    with listen(Path(f"/proc/{host.machine.pid}/ns/net"), GATEWAY, port) as listener:
+        guest.run(f"(nc {GATEWAY} {port} -e cat &)")
+        with accept(listener) as connection:
+            before = read_bystanders_counter(host)
+            for _ in range(15):
+                assert_echoes(connection, "secret")
+                time.sleep(0.2)
+            return read_bystanders_counter(host) - before
+
+
+def read_bystanders_counter(host):
+    return int(host.run("nft", "list counter bridge bystander seen").split("packets")[1].split()[0])
+
+
+def test_the_hosts_packets_for_an_adopted_vm_are_not_flooded(host, stack):
+    web, other = start_guests(host)
+    set_br_netfilter(host, 1)
+    host.run("sh", "-ec", BYSTANDER)
+    adopt(host)
+    host.run("ip", "link", "set", "virbr0", "type", "bridge", "ageing_time", "100")
+    until(lambda: host.succeeds("sh", "-c", "bridge link show dev stays | grep forwarding"), "it forwards")
+    assert count_flooded_segments(host, other, 7000) == 0
+    assert list_static_macs(host) == set(MACS.values())
+
+    host.virsh("destroy", "other")
+    until(lambda: list_static_macs(host) == {MACS["web"]}, "the entry of the stopped VM is gone")
+    other = host.boot("other")
+    reaches(other, GATEWAY)
+    until(lambda: list_static_macs(host) == set(MACS.values()), "the restarted VM has its entry")
+    assert count_flooded_segments(host, other, 7001) == 0
+
+    # The bridge must still learn an address that the topology does not know.
+    web.run("killall udhcpc; ip link set eth0 down; ip link set eth0 address 52:54:00:aa:00:09 up")
+    host.run("ip", "neighbour", "flush", "dev", "virbr0")
+    reaches(web, GATEWAY)
+    assert count_flooded_segments(host, web, 7002) == 0
+
+    stack.cli("destroy", "default", "--yes")
+    reaches(other, GATEWAY)
+    assert not list_static_macs(host)
 
 
 def add_namespaces(host, text, addresses):

@@ -1,4 +1,4 @@
-"""Read the learned MAC addresses from the forwarding databases (FDB) of Linux bridges."""
+"""Read the forwarding databases (FDB) of Linux bridges, and encode requests for their static entries."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import closing, suppress
 
-from pyroute2.netlink.rtnl.ndmsg import NUD_PERMANENT
+from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE, rtnl
+from pyroute2.netlink.rtnl.ndmsg import NTF_MASTER, NUD_NOARP, NUD_PERMANENT
 
 from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.message import attribute, mac_bytes, request
 from vswitchctl.drivers.netlink.neighbours import NDA, NEIGHBOUR, list_neighbours
 from vswitchctl.drivers.netlink.parse import attributes
 
@@ -38,3 +40,32 @@ def read_learned_macs(owned: Collection[str]) -> Mapping[str, Mapping[str, str]]
                 if port not in owned:
                     macs[bridge][mac.hex(":")] = port
     return macs
+
+
+def read_static_macs(channel: Channel, port: int) -> set[str]:
+    """Return the addresses of the static entries for the bridge port with an ifindex. Raises ApplyError."""
+    macs = set()
+    for entry in list_neighbours(channel, socket.AF_BRIDGE):
+        _, index, state, _, _ = NEIGHBOUR.unpack_from(entry)
+        if index == port and state == NUD_NOARP:
+            fields = attributes(entry, NEIGHBOUR.size)
+            macs.add(fields[NDA["NDA_LLADDR"]].hex(":"))
+    return macs
+
+
+def add_static_mac(port: int, mac: str) -> bytes:
+    """Return the request for an entry that never ages, and that ends when its port leaves the bridge.
+
+    It is not sticky, so a frame from another port moves it there (br_fdb_update in net/bridge/br_fdb.c).
+    """
+    return request(rtnl.RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, _static_entry(port, mac))
+
+
+def delete_static_mac(port: int, mac: str) -> bytes:
+    """Return the request that deletes an entry. The kernel replies ENOENT if it has moved to another port."""
+    return request(rtnl.RTM_DELNEIGH, 0, _static_entry(port, mac))
+
+
+def _static_entry(port: int, mac: str) -> bytes:
+    header = NEIGHBOUR.pack(socket.AF_BRIDGE, port, NUD_NOARP, NTF_MASTER, 0)
+    return header + attribute(NDA["NDA_LLADDR"], mac_bytes(mac))

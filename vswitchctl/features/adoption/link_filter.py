@@ -4,41 +4,56 @@ br_netfilter bridges a packet whose new destination is in the same bridge (br_nf
 net/bridge/br_netfilter_hooks.c), but never out of the port at which it has arrived, and all VMs are behind
 that port. A tc filter therefore passes the VMs' IPv4 packets for the host's MAC address from the link
 directly to the host, which routes them. The link gets that address too, so the host takes them as its own.
+
+The bridge cannot learn from those packets, and would flood the host's replies once the sender's address had
+aged out (br_dev_xmit in net/bridge/br_device.c). The filter therefore takes only the packets of the NICs for
+which the link has a static forwarding entry.
 """
 
 from __future__ import annotations
 
+import errno
 import math
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import closing
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.netlink import classic_bpf as bpf
-from vswitchctl.drivers.netlink import ingress_filter, message
+from vswitchctl.drivers.netlink import fdb, ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
+from vswitchctl.model.document.links import link_id
+from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
+from vswitchctl.model.state.resources import ObservedNetlink, Owner
 from vswitchctl.pipeline.fields import ETH_TYPE_IPV4
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.topology.queries.adopted import list_external_links
 
 POLL_INTERVAL: Final = 5.0
 """The seconds between two looks at br_netfilter, which Docker turns on without an event."""
 
-_ETH_TYPE: Final = 12
-"""The offset of the type in an Ethernet frame (RFC 894)."""
+MAX_SENDERS: Final = 800
+"""Each sender needs five instructions, and a program may have 4,096 (BPF_MAXINSNS in linux/bpf_common.h)."""
 
-_MATCH_NOTHING: Final = bpf.assemble([Instruction(bpf.RETURN, 0)])
+# The offsets in an Ethernet frame (RFC 894).
+_ETH_SOURCE: Final = 6
+_ETH_TYPE: Final = 12
 
 
 class _Host(NamedTuple):
+    """The Linux bridge and the MAC address of the host, and the addresses of the NICs behind a link."""
+
     bridge: str
     mac: str
+    senders: frozenset[str]
 
 
 class LinkFilter(HostSetting[str, _Host]):
-    """Sets the filter on each link to the bridge of a libvirt network. It ends with the link."""
+    """Sets the filter and the static entries of each link to a libvirt network. They end with the link."""
 
     name = "the filters on the links of adopted networks"
 
@@ -47,17 +62,10 @@ class LinkFilter(HostSetting[str, _Host]):
         """Whether br_netfilter was on when the filters were set, or None if there are no links."""
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[_Host]]:
-        hosts = {}
+        wanted: dict[str, Wanted[_Host]] = {}
         for stored in inputs.intent.values():
             for facts in stored.adopted:
-                has_ipv4 = any(":" not in address for address in facts.addresses)
-                if facts.libvirt and facts.bridge and facts.mac and has_ipv4:
-                    hosts[facts.bridge] = _Host(facts.bridge, facts.mac)
-        wanted = {}
-        for pair in inputs.netlink.owned.veths.values() if hosts else ():
-            for end in (pair.a, pair.b):
-                if end.master in hosts:
-                    wanted[end.name] = Wanted(hosts[end.master], pair.owner)
+                wanted.update(_list_links(stored.topology, facts, inputs.netlink))
         return wanted
 
     def apply(self, difference: Mapping[str, _Host | None], inputs: SettingInputs) -> dict[str, Problem]:
@@ -68,11 +76,13 @@ class LinkFilter(HostSetting[str, _Host]):
             for device, host in difference.items():
                 error = _set_filter(channel, device, host, is_needed) if host is not None else None
                 if error is not None:
-                    problems[device] = Problem("failed", f"cannot add an ingress filter to {device}: {error}")
+                    problems[device] = Problem(
+                        "failed", f"cannot set up the ingress filter of {device}: {error}"
+                    )
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
-        return bool(pass_changes.changes)  # The link may have been created again.
+        return bool(pass_changes.changes)  # The link may be new, or a restart may have taken a VM's entry.
 
     def poll(self) -> float:
         if self._is_needed is None:
@@ -83,34 +93,89 @@ class LinkFilter(HostSetting[str, _Host]):
         return self.poll()
 
 
+def _list_links(
+    topology: Topology, facts: AdoptedFacts, netlink: ObservedNetlink
+) -> Iterator[tuple[str, Wanted[_Host]]]:
+    """Yield each device in the Linux bridge of a libvirt network that leads to a bridge of the topology."""
+    has_ipv4 = any(":" not in address for address in facts.addresses)
+    if not (facts.libvirt and facts.bridge and facts.mac and has_ipv4):
+        return
+    pairs = {pair.owner: pair for pair in netlink.owned.veths.values()}
+    # A VM that is stopped, or that is still in the Linux bridge, must get no entry on the link.
+    plugged = {tap.owner for tap in netlink.owned.taps.values() if not tap.master}
+    for bridge, link in list_external_links(topology, facts.network):
+        pair = pairs.get(Owner(topology.name, link))
+        if pair is None:
+            continue
+        macs = set(_list_macs(topology, facts.network, bridge, plugged.union(pairs)))
+        macs.discard(facts.mac)  # An entry for it would replace the bridge's own.
+        senders = frozenset(sorted(macs)[:MAX_SENDERS])
+        for end in (pair.a, pair.b):
+            if end.master == facts.bridge:
+                yield end.name, Wanted(_Host(facts.bridge, facts.mac, senders), pair.owner)
+
+
+def _list_macs(topology: Topology, network: str, bridge: str, present: Set[Owner]) -> Iterator[str]:
+    """Yield the addresses of a network's NICs on a bridge, if their links are among the `present` ones."""
+    for link in topology.links:
+        for end, peer in link.ways:
+            interface = topology.interface(end) if peer == bridge else None
+            is_member = interface is not None and interface.network == network
+            if is_member and Owner(topology.name, link_id(link)) in present:
+                yield topology.endpoint_mac(end)
+
+
 def _set_filter(channel: Channel, device: str, host: _Host, is_needed: bool) -> OSError | None:
     try:
         index = socket.if_nametoindex(device)
         bridge = socket.if_nametoindex(host.bridge)
     except OSError as missing:
         return missing
-    program = _match_ipv4_to(host.mac) if is_needed else _MATCH_NOTHING
-    requests = [
-        ingress_filter.add_qdisc(index),
-        message.set_link("", index=index, mac=host.mac),
-        ingress_filter.set_hand_over(index, program, bridge),
+    senders = host.senders if is_needed else frozenset()
+    static = fdb.read_static_macs(channel, index)
+    # An entry comes before the filter takes its sender's packets, and goes afterwards.
+    requests = [ingress_filter.add_qdisc(index), message.set_link("", index=index, mac=host.mac)]
+    requests += [fdb.add_static_mac(index, mac) for mac in senders - static]
+    requests.append(ingress_filter.set_hand_over(index, _match_ipv4(senders, host.mac), bridge))
+    _, *errors = channel.run(requests)  # The qdisc usually exists.
+    for error in channel.run([fdb.delete_static_mac(index, mac) for mac in static - senders]):
+        if error is not None and error.errno != errno.ENOENT:
+            errors.append(error)
+    return next(filter(None, errors), None)
+
+
+def _match_ipv4(senders: Iterable[str], receiver: str) -> bytes:
+    octets = message.mac_bytes(receiver)
+    lines: list[bpf.Line] = [
+        Instruction(bpf.LOAD_HALF, _ETH_TYPE),
+        Instruction(bpf.IF_EQUAL, ETH_TYPE_IPV4, otherwise="other"),
+        Instruction(bpf.LOAD_WORD, 0),
+        Instruction(bpf.IF_EQUAL, int.from_bytes(octets[:4]), otherwise="other"),
+        Instruction(bpf.LOAD_HALF, 4),
+        Instruction(bpf.IF_EQUAL, int.from_bytes(octets[4:]), then="senders"),
+        "other",
+        Instruction(bpf.RETURN, 0),
+        "senders",
+        Instruction(bpf.LOAD_WORD, _ETH_SOURCE + 2),
     ]
-    _, mac_error, filter_error = channel.run(requests)  # The qdisc usually exists.
-    return mac_error or filter_error
+    for sender in sorted(senders):
+        lines += _match_sender(sender)
+    lines.append(Instruction(bpf.RETURN, 0))
+    return bpf.assemble(lines)
 
 
-def _match_ipv4_to(mac: str) -> bytes:
-    octets = bytes.fromhex(mac.replace(":", ""))
-    return bpf.assemble(
-        [
-            Instruction(bpf.LOAD_HALF, _ETH_TYPE),
-            Instruction(bpf.IF_EQUAL, ETH_TYPE_IPV4, otherwise="other"),
-            Instruction(bpf.LOAD_WORD, 0),
-            Instruction(bpf.IF_EQUAL, int.from_bytes(octets[:4]), otherwise="other"),
-            Instruction(bpf.LOAD_HALF, 4),
-            Instruction(bpf.IF_EQUAL, int.from_bytes(octets[4:]), otherwise="other"),
-            Instruction(bpf.RETURN, ingress_filter.MATCHES),
-            "other",
-            Instruction(bpf.RETURN, 0),
-        ]
-    )
+def _match_sender(mac: str) -> list[bpf.Line]:
+    """Return the test for one sender, which expects and leaves the last four octets of the source in A.
+
+    It has its own return, because a conditional jump can skip at most 255 instructions.
+    """
+    octets = message.mac_bytes(mac)
+    return [
+        Instruction(bpf.IF_EQUAL, int.from_bytes(octets[2:]), otherwise=f"after {mac}"),
+        Instruction(bpf.LOAD_HALF, _ETH_SOURCE),
+        Instruction(bpf.IF_EQUAL, int.from_bytes(octets[:2]), otherwise=f"not {mac}"),
+        Instruction(bpf.RETURN, ingress_filter.MATCHES),
+        f"not {mac}",
+        Instruction(bpf.LOAD_WORD, _ETH_SOURCE + 2),
+        f"after {mac}",
+    ]
