@@ -9,11 +9,12 @@ on the host's firewall or on the daemon. See docs/design/through-host.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network
 
-from openflow_apps.acl.rules import PORTS
+from openflow_apps.acl.rules import INV, PORTS, REL, RPL
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.state.host_guard import GuardedExit, GuardRule
 from vswitchctl.model.switch import Switch
@@ -27,6 +28,9 @@ from vswitchctl.pipeline.tables import CT_FROM, CT_TO, EXIT_GUARD, NEXT, Table
 REPLY = (0x28, 0x28)
 """The value and the mask of the ct_state `+trk+rpl` (ovs-fields(7))."""
 
+REQUEST = (0x20, 0x20 | INV | REL | RPL)
+"""The value and the mask of the ct_state `+trk-inv-rel-rpl`."""
+
 TO_GUARD = 1000
 """The lowest priority of this app in tables ct_from and ct_to. It is above all exemptions from ACLs."""
 
@@ -35,6 +39,12 @@ REPLIES = 300
 FORWARDED = 200
 OUTSIDE = 50
 
+# The values and masks of ip_frag (ovs-fields(7)).
+_FIRST_FRAGMENT = (1, 3)
+_LATER_FRAGMENT = (3, 3)
+
+_Ports = tuple[int, int, int]
+"""A protocol, and the value and the mask of a port."""
 
 _FAMILIES = {4: (f.ETH_TYPE_IPV4, f.IPV4_SRC, f.IPV4_DST), 6: (f.ETH_TYPE_IPV6, f.IPV6_SRC, f.IPV6_DST)}
 
@@ -67,17 +77,36 @@ def _entry_flows(uplink: GuardedExit) -> Iterator[Flow]:
             yield flow(CT_TO, TO_GUARD + 1, outbound, track, cookie=flow_cookie)
 
 
+def _match_forwarded(destination: Match, ports: Sequence[_Ports]) -> Iterator[Match]:
+    """Match the packets for forwarded ports.
+
+    A flow sees the port 0 in a fragment, but NAT has reassembled its datagram, so conntrack knows the port of
+    the first one. Later fragments have no port, and are useless without the first.
+    """
+    datagram: Match = {**destination, f.IP_PROTO: f.PROTO_UDP, f.CT_STATE: REQUEST}
+    first_fragment: Match = {**datagram, f.IP_FRAG: _FIRST_FRAGMENT, f.CT_NW_PROTO: f.PROTO_UDP}
+    for protocol, port, mask in ports:
+        yield {**destination, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
+        if protocol == f.PROTO_UDP:
+            yield {**first_fragment, f.CT_TP_DST: (port, mask)}
+    if any(protocol == f.PROTO_UDP for protocol, _, _ in ports):
+        yield {**datagram, f.IP_FRAG: _LATER_FRAGMENT}
+
+
 def _passing_packets(uplink: GuardedExit) -> Iterator[tuple[int, Match]]:
     """Yield the priority and the match of each flow that lets packets pass the guard."""
     ipv4: Match = {f.ETH_TYPE: f.ETH_TYPE_IPV4}
     for address in (*uplink.guard.own, *uplink.guard.peers):
         if address.version == 4 or uplink.sources:
             yield REPLIES, {**_match_destination(address), f.CT_STATE: REPLY}
-    for protocol, port, mask in uplink.ports:
-        yield FORWARDED, {**ipv4, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
+    for match in _match_forwarded(ipv4, uplink.ports):
+        yield FORWARDED, match
+    named_ports = defaultdict[IPv4Network, list[_Ports]](list)
     for protocol, port, mask, named in uplink.named_ports:
-        destination = _match_destination(IPv4Network(named))
-        yield FORWARDED, {**destination, f.IP_PROTO: protocol, PORTS[protocol]: (port, mask)}
+        named_ports[IPv4Network(named)].append((protocol, port, mask))
+    for destination, ports in named_ports.items():
+        for match in _match_forwarded(_match_destination(destination), ports):
+            yield FORWARDED, match
     yield OUTSIDE, ipv4
     for prefix in uplink.sources:
         yield OUTSIDE, _match_source(prefix)

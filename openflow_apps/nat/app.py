@@ -74,6 +74,8 @@ from vswitchctl.pipeline.registers import NETWORK, ORIGIN, OUT_PORT, ROUTER
 from vswitchctl.pipeline.tables import (
     CT_TO,
     HAIRPIN,
+    HAIRPIN_REPLY,
+    HAIRPIN_REPLY_RULES,
     HAIRPIN_RULES,
     L2_LOOKUP,
     NAT_FRAGMENTS,
@@ -463,6 +465,8 @@ class Nat(BuiltFromParts):
         OUTER_KNOWN,
         HAIRPIN_RULES,
         HAIRPIN,
+        HAIRPIN_REPLY_RULES,
+        HAIRPIN_REPLY,
     )
     reads: tuple[str, ...] = ("owner", "ports", "routers", "next_hops", "nats", "features")
     answers: Mapping[int, Answer] = field(

@@ -3,12 +3,16 @@
 They run where the sender is last known: just after source NAT, whose connection still has the real address,
 or on the link from an adopted network to its host. Table hairpin selects the ACLs of each receiver in turn,
 and table hairpin_rules applies them. A packet that none of them denies returns to where it came from.
+
+A reply takes the same steps at the same place, in the tables hairpin_reply and hairpin_reply_rules, so that
+a new denial blocks an open connection in both directions.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 from openflow_apps.acl.rules import INV, REL, RPL, RuleTables, flows_of_rule
 from openflow_apps.acl.unfiltered import ETHERNET
@@ -27,42 +31,86 @@ from vswitchctl.pipeline.registers import (
     DENIED,
     HAIRPIN_FROM,
     HAIRPIN_PORT,
+    HAIRPIN_REPLY_FROM,
     OUT_PORT,
     ROUTER,
     SCRATCH,
     ZONE,
     Bits,
 )
-from vswitchctl.pipeline.tables import CT_TO, HAIRPIN, HAIRPIN_RULES, NAT_OUT_DONE
+from vswitchctl.pipeline.tables import (
+    CT_TO,
+    HAIRPIN,
+    HAIRPIN_REPLY,
+    HAIRPIN_REPLY_RULES,
+    HAIRPIN_RULES,
+    NAT_IN_DONE,
+    NAT_OUT_DONE,
+    Table,
+)
 
 AFTER_NAT = 105
-"""The priority in table nat_out_done, below the flows for packets that conntrack has not translated."""
+"""The priority in the tables after NAT, below the flows for packets that conntrack has not translated."""
 
 TO_HOST = 1000
 """The priority in table ct_to, above all exemptions from ACLs."""
 
-# The priorities in table hairpin.
+FROM_HOST = 1002
+"""The priority in table ct_to, also above the flows that lead to the guard of an exit host."""
+
+# The priorities in the tables hairpin and hairpin_reply.
 DROP = 120
 HOST_ADDRESS = 110
 ENTRANCE = 100
 DEFAULT = 0
 
-# The values of `HAIRPIN_FROM`.
+# The values of `HAIRPIN_FROM` and `HAIRPIN_REPLY_FROM`.
 _FROM_NAT = 1
 _FROM_LINK = 2
 
 _CHECKS_DONE = Bits(f.METADATA, 16, 15, SCRATCH.name)
-_IS_TO_HOST = Bits(f.METADATA, 31, 1, SCRATCH.name)
+_IS_OF_HOST = Bits(f.METADATA, 31, 1, SCRATCH.name)
 _TENANTS = Bits(f.METADATA, 32, 16, SCRATCH.name)
 """The position of the sender's set of tenants among those of the bridge."""
 
 _TRACKED = 0x20
 _REQUEST: Match = {**IPV4, f.CT_STATE: (_TRACKED, _TRACKED | INV | REL | RPL)}
+_REPLY: Match = {**IPV4, f.CT_STATE: (_TRACKED | RPL, _TRACKED | INV | REL | RPL)}
 _NOT_LATER_FRAGMENT = (0, 2)
 _ANY_FRAGMENT = (1, 1)
 
-_RULE_TABLES = RuleTables(
-    HAIRPIN_RULES, HAIRPIN, HAIRPIN, {4: f.CT_NW_SRC, 6: f.IPV6_SRC, ETHERNET: f.ETH_SRC}, HAIRPIN_PORT
+
+class _Direction(NamedTuple):
+    """What differs between requests and replies. `entrance` is the field with the server's outer address."""
+
+    table: Table
+    rules: RuleTables
+    after_nat: Table
+    origin: Bits
+    entrance: f.Field
+
+
+_REQUESTS = _Direction(
+    table=HAIRPIN,
+    rules=RuleTables(
+        HAIRPIN_RULES, HAIRPIN, HAIRPIN, {4: f.CT_NW_SRC, 6: f.IPV6_SRC, ETHERNET: f.ETH_SRC}, HAIRPIN_PORT
+    ),
+    after_nat=NAT_OUT_DONE,
+    origin=HAIRPIN_FROM,
+    entrance=f.IPV4_DST,
+)
+_REPLIES = _Direction(
+    table=HAIRPIN_REPLY,
+    rules=RuleTables(
+        HAIRPIN_REPLY_RULES,
+        HAIRPIN_REPLY,
+        HAIRPIN_REPLY,
+        {4: f.IPV4_DST, 6: f.IPV6_DST, ETHERNET: f.ETH_DST},
+        HAIRPIN_PORT,
+    ),
+    after_nat=NAT_IN_DONE,
+    origin=HAIRPIN_REPLY_FROM,
+    entrance=f.IPV4_SRC,
 )
 
 
@@ -87,20 +135,22 @@ def hairpin_parts(switch: Switch) -> Iterator[Part]:
                 yield Part(name, inputs, _link_flows)
 
 
-def _begin(origin: int, tenants: int) -> list[Action]:
-    return [load(HAIRPIN_FROM, origin), load(DENIED, 0), load(SCRATCH, tenants << _TENANTS.offset)]
+def _begin(direction: _Direction, origin: int, tenants: int) -> list[Action]:
+    return [load(direction.origin, origin), load(DENIED, 0), load(SCRATCH, tenants << _TENANTS.offset)]
 
 
 def _router_flows(senders: Senders, tenants: int) -> Iterator[Flow]:
-    match: Match = {ROUTER: senders.router, HAIRPIN_FROM: 0, **_REQUEST}
-    actions = _begin(_FROM_NAT, tenants)
-    yield flow(NAT_OUT_DONE, AFTER_NAT, match, actions, HAIRPIN, cookie=cookie(senders.owner))
+    mark = cookie(senders.owner)
+    for direction, packets in ((_REQUESTS, _REQUEST), (_REPLIES, _REPLY)):
+        match: Match = {ROUTER: senders.router, direction.origin: 0, **packets}
+        actions = _begin(direction, _FROM_NAT, tenants)
+        yield flow(direction.after_nat, AFTER_NAT, match, actions, direction.table, cookie=mark)
 
 
 def _link_flows(
     senders: Senders, tenants: int, link: int, entrances: Sequence[Entrance], host_addresses: Sequence[int]
 ) -> Iterator[Flow]:
-    """Look up the packets that the host may pass to an entrance, which gives fragments their ports.
+    """Look up the packets to and from an entrance behind the host, which gives fragments their ports.
 
     The flows ignore the destination MAC address, because br_netfilter does so too.
     """
@@ -109,24 +159,33 @@ def _link_flows(
         if not entrance.tenants.isdisjoint(senders.tenants):
             addresses = host_addresses if entrance.address == OF_HOST else [entrance.address]
             zones |= dict.fromkeys(addresses, entrance.zone)
-    for address, zone in zones.items():
-        match: Match = {OUT_PORT: link, HAIRPIN_FROM: 0, **IPV4, f.IPV4_DST: address}
-        actions = [*_begin(_FROM_LINK, tenants), ct_clear(), ct(zone, table=HAIRPIN)]
-        yield flow(CT_TO, TO_HOST, match, actions, cookie=cookie(senders.owner))
+    sides = (_REQUESTS, TO_HOST, OUT_PORT), (_REPLIES, FROM_HOST, f.IN_PORT)
+    for direction, priority, port in sides:
+        begin = _begin(direction, _FROM_LINK, tenants)
+        for address, zone in zones.items():
+            match: Match = {port: link, direction.origin: 0, **IPV4, direction.entrance: address}
+            actions = [*begin, ct_clear(), ct(zone, table=direction.table)]
+            yield flow(CT_TO, priority, match, actions, cookie=cookie(senders.owner))
 
 
 def _shared_flows(owner: Owner, host_addresses: Sequence[int]) -> Iterator[Flow]:
-    mark = cookie(owner)
-    yield flow(HAIRPIN, DROP, {DENIED: 1}, cookie=mark)
-    yield flow(HAIRPIN, DROP - 1, {**IPV4, f.IP_FRAG: _ANY_FRAGMENT, f.CT_STATE: (INV, INV)}, cookie=mark)
+    for direction in (_REQUESTS, _REPLIES):
+        yield from _direction_flows(direction, host_addresses, cookie(owner))
+
+
+def _direction_flows(direction: _Direction, host_addresses: Sequence[int], mark: int) -> Iterator[Flow]:
+    table = direction.table
+    yield flow(table, DROP, {DENIED: 1}, cookie=mark)
+    yield flow(table, DROP - 1, {**IPV4, f.IP_FRAG: _ANY_FRAGMENT, f.CT_STATE: (INV, INV)}, cookie=mark)
     for address in host_addresses:
-        match: Match = {**IPV4, f.IPV4_DST: address, _IS_TO_HOST: 0}
-        yield flow(HAIRPIN, HOST_ADDRESS, match, [load(_IS_TO_HOST, 1), resubmit(HAIRPIN)], cookie=mark)
+        match: Match = {**IPV4, direction.entrance: address, _IS_OF_HOST: 0}
+        yield flow(table, HOST_ADDRESS, match, [load(_IS_OF_HOST, 1), resubmit(table)], cookie=mark)
     clear = load(SCRATCH, 0)
-    yield flow(HAIRPIN, DEFAULT, {HAIRPIN_FROM: _FROM_NAT}, [clear, resubmit(NAT_OUT_DONE)], cookie=mark)
-    to_host = [clear, ct_clear(), resubmit(CT_TO)]
-    yield flow(HAIRPIN, DEFAULT, {HAIRPIN_FROM: _FROM_LINK}, to_host, cookie=mark)
-    yield flow(HAIRPIN_RULES, DEFAULT, {}, (), HAIRPIN, cookie=mark)
+    to_nat = [clear, resubmit(direction.after_nat)]
+    yield flow(table, DEFAULT, {direction.origin: _FROM_NAT}, to_nat, cookie=mark)
+    to_link = [clear, ct_clear(), resubmit(CT_TO)]
+    yield flow(table, DEFAULT, {direction.origin: _FROM_LINK}, to_link, cookie=mark)
+    yield flow(direction.rules.acl, DEFAULT, {}, (), table, cookie=mark)
 
 
 def _entrance_flows(entrances: Sequence[Entrance], tenant_sets: Sequence[frozenset[str]]) -> Iterator[Flow]:
@@ -137,24 +196,36 @@ def _entrance_flows(entrances: Sequence[Entrance], tenant_sets: Sequence[frozens
 
 
 def _check_flows(entrance: Entrance, tenants: int) -> Iterator[Flow]:
-    for done, check in enumerate(entrance.checks):
-        port = load(HAIRPIN_PORT, check.port) if check.port else move(f.CT_TP_DST, HAIRPIN_PORT)
-        # The log finds the receiver by its zone.
-        select = [load(ACL_SET, check.acl_set), load(ZONE, check.zone), port]
-        actions = [*select, load(_CHECKS_DONE, done + 1), resubmit(HAIRPIN_RULES)]
-        for packets in _match_entrance(entrance):
+    mark = cookie(entrance.owner)
+    for direction, packets, outer_port in _match_entrance(entrance):
+        for done, check in enumerate(entrance.checks):
+            port = load(HAIRPIN_PORT, check.port) if check.port else move(outer_port, HAIRPIN_PORT)
+            # The log finds the receiver by its zone.
+            zone = [load(ZONE, check.zone)] if direction is _REQUESTS else []
+            select = [load(ACL_SET, check.acl_set), *zone, port]
+            actions = [*select, load(_CHECKS_DONE, done + 1), resubmit(direction.rules.acl)]
             match: Match = {**packets, _TENANTS: tenants, _CHECKS_DONE: done}
-            yield flow(HAIRPIN, ENTRANCE, match, actions, cookie=cookie(entrance.owner))
+            yield flow(direction.table, ENTRANCE, match, actions, cookie=mark)
 
 
-def _match_entrance(entrance: Entrance) -> Iterator[Match]:
-    """Leave out later fragments, which have no ports and are useless without the first."""
-    address: Match = {_IS_TO_HOST: 1} if entrance.address == OF_HOST else {f.IPV4_DST: entrance.address}
-    match: Match = {**_REQUEST, f.IP_FRAG: _NOT_LATER_FRAGMENT, **address}
-    if not entrance.ports:
-        yield match
-    for ports in entrance.ports:
-        yield {**match, f.CT_NW_PROTO: entrance.protocol, f.CT_TP_DST: ports}
+def _match_entrance(entrance: Entrance) -> Iterator[tuple[_Direction, Match, f.Field]]:
+    """Yield each kind of packet of an entrance, with the field that has the entrance's port.
+
+    Later fragments are left out, because they have no ports and are useless without the first.
+    """
+    kinds = [(_REQUESTS, _REQUEST, f.CT_TP_DST), (_REPLIES, _REPLY, f.CT_TP_DST)]
+    # The switch stores no connections for a link, so conntrack takes a reply there for a request.
+    for protocol in [entrance.protocol] if entrance.ports else [f.PROTO_TCP, f.PROTO_UDP]:
+        kinds.append((_REPLIES, {**_REQUEST, f.CT_NW_PROTO: protocol}, f.CT_TP_SRC))
+    for direction, packets, outer_port in kinds:
+        address: Match = {direction.entrance: entrance.address}
+        if entrance.address == OF_HOST:
+            address = {_IS_OF_HOST: 1}
+        match: Match = {**packets, f.IP_FRAG: _NOT_LATER_FRAGMENT, **address}
+        if not entrance.ports:
+            yield direction, match, outer_port
+        for ports in entrance.ports:
+            yield direction, {**match, f.CT_NW_PROTO: entrance.protocol, outer_port: ports}, outer_port
 
 
 def _rule_flows(rule: AclRule, number: int) -> Iterator[Entry]:
@@ -162,4 +233,6 @@ def _rule_flows(rule: AclRule, number: int) -> Iterator[Entry]:
     rule = replace(rule, families=(4,), stateful=True, reject=False, excludes_fragments=False)
     if not denies_by_name(rule):
         rule = replace(rule, allow=True, log=False, place=0)
-    return flows_of_rule(_RULE_TABLES, rule, number)
+    yield from flows_of_rule(_REQUESTS.rules, rule, number)
+    uncounted = replace(rule, log=False, place=0)
+    yield from flows_of_rule(_REPLIES.rules, uncounted, number)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import socket
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from itertools import product
 
 import pytest
 
 from tests.support.scenarios.nat import outside
-from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ROUTED, ask, provider, serving
+from tests.support.scenarios.rented_server import FAR4, HOST, HOST4, PROVIDER, ROUTED, ask, provider, serving
 from tests.support.traffic.frames import socket_in
+from tests.support.traffic.held_connections import hold_connection
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.both_datapaths
@@ -76,9 +78,9 @@ THROUGH_HOST = TOPOLOGY.format(
 )
 
 
-def fragments_arrive(sender, address, port):
+def fragments_arrive(sender, address, port, receiver="web1"):
     with (
-        socket_in("web1", socket.AF_INET, socket.SOCK_DGRAM, 0) as server,
+        socket_in(receiver, socket.AF_INET, socket.SOCK_DGRAM, 0) as server,
         socket_in(sender, socket.AF_INET, socket.SOCK_DGRAM, 0) as client,
         suppress(TimeoutError),
     ):
@@ -104,6 +106,8 @@ def check_denials(stack, file, forwarding, floating):
         assert not ask("denied", forwarding, 8080, seconds=0.5, kind=socket.SOCK_DGRAM)
     assert fragments_arrive("friend", floating, 80)
     assert not fragments_arrive("denied", floating, 80)
+    assert fragments_arrive("friend", forwarding, 8080)
+    assert not fragments_arrive("denied", forwarding, 8080)
     for address, port in entrances:
         stack.cli("trace", "friend", address, "--tcp", str(port))
         traced = stack.json("trace", "denied", address, "--tcp", str(port), code=2)
@@ -119,8 +123,6 @@ def test_a_denial_holds_at_the_outside_addresses_of_a_router(stack, tmp_path):
     file.write_text(OWN_ADDRESSES)
     with outside():
         check_denials(stack, file, "198.51.100.10", "198.51.100.11")
-        assert fragments_arrive("friend", "198.51.100.10", 8080)
-        assert not fragments_arrive("denied", "198.51.100.10", 8080)
         with serving("web1"):
             assert ask("far", "198.51.100.10", 8080)
         # The denial of all traffic from the office does not concern its replies.
@@ -137,6 +139,54 @@ def test_a_denial_holds_at_the_address_of_an_exit_host(stack, tmp_path):
     file.write_text(THROUGH_HOST)
     with provider():
         check_denials(stack, file, HOST4, ROUTED)
+        assert not fragments_arrive("friend", HOST4, 80, receiver=HOST)
         with serving("web1"):
             assert ask(PROVIDER, HOST4, 8080, source=FAR4) == f"web1 saw {FAR4}"
+        stack.cli("destroy", "t", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("text", "site", "forwarding", "floating"),
+    [(OWN_ADDRESSES, outside, "198.51.100.10", "198.51.100.11"), (THROUGH_HOST, provider, HOST4, ROUTED)],
+    ids=["own addresses", "exit host"],
+)
+def test_a_new_denial_blocks_open_connections_in_both_directions(
+    stack, tmp_path, text, site, forwarding, floating
+):
+    friend = 'from: {interface: "friend:eth0"}'
+    last_rule = "    - {direction: in, action: deny}\n"
+    new_rules = (
+        f"    - {{direction: in, action: allow, {friend}, protocol: tcp, ports: 81}}\n"
+        f"    - {{direction: in, action: deny, {friend}}}\n"
+    )
+    file = tmp_path / "t.yaml"
+    file.write_text(text)
+    stricter = tmp_path / "stricter.yaml"
+    stricter.write_text(text.replace(last_rule, new_rules + last_rule))
+    with site(), ExitStack() as sockets:
+        stack.apply(file)
+        with serving("web1"):
+            until(lambda: ask("friend", forwarding, 8080, seconds=1), "the forward works")
+
+        def hold(sender, kind, address, port, inner_port=80):
+            client = sockets.enter_context(socket_in(sender, socket.AF_INET, kind, 0))
+            server = sockets.enter_context(socket_in("web1", socket.AF_INET, kind, 0))
+            return sockets.enter_context(hold_connection(client, server, (address, port), inner_port))
+
+        ways = list(product((socket.SOCK_STREAM, socket.SOCK_DGRAM), ((forwarding, 8080), (floating, 80))))
+        blocked = [hold("friend", kind, *entrance) for kind, entrance in ways]
+        kept = [hold("desk2", kind, *entrance) for kind, entrance in ways]
+        kept.append(hold("friend", socket.SOCK_STREAM, forwarding, 8081, 81))
+        kept.append(hold("friend", socket.SOCK_STREAM, floating, 81, 81))
+        stack.apply(stricter)
+        for connection in blocked:
+            assert not connection.carries_reply(), connection
+            assert not connection.carries_request(), connection
+        for connection in kept:
+            assert connection.carries_reply(), connection
+            assert connection.carries_request(), connection
+        stack.cli("trace", "friend", floating, "--tcp", "81")
+        assert stack.json("verify", "t")["differences"] == []
+        stack.apply(file)
+        assert blocked[-1].carries_reply()
         stack.cli("destroy", "t", "--yes")

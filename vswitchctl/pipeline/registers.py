@@ -192,7 +192,10 @@ HAIRPIN_FROM = Bits(REG[5], offset=11, width=2, name="hairpin_from")
 """The table that has sent the packet to table hairpin: 1 is nat_out_done, and 2 is ct_to."""
 
 HAIRPIN_PORT = Bits(METADATA, offset=0, width=16, name=SCRATCH.name)
-"""In table hairpin_rules, the destination port with which the packet would reach its receiver."""
+"""In the rules behind NAT, the destination port with which a request would reach its receiver."""
+
+HAIRPIN_REPLY_FROM = Bits(REG[5], offset=14, width=2, name="hairpin_reply_from")
+"""The table that has sent the packet to table hairpin_reply: 1 is nat_in_done, and 2 is ct_to."""
 
 SERVED_BY_HOST = Bits(REG[5], offset=13, width=1, name="served_by_host")
 """This bit is set if the packet's destination has lately reached its source port through the host."""
@@ -252,6 +255,7 @@ REGISTERS: dict[str, Bits] = {
         DNS_UNLABELLED,
         DNS_LABELLED,
         HAIRPIN_FROM,
+        HAIRPIN_REPLY_FROM,
         SERVED_BY_HOST,
     )
 }

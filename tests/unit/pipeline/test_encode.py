@@ -266,6 +266,8 @@ def test_tables_are_ordered_and_lead_forward_to_tables_that_exist() -> None:
             backward = {"gateway", "l2_learning"}
         if table.name == "hairpin":  # It visits the rules of each receiver, and then returns the packet.
             backward = {"hairpin", "hairpin_rules", "nat_out_done", "ct_to"}
+        if table.name == "hairpin_reply":
+            backward = {"hairpin_reply", "hairpin_reply_rules", "nat_in_done", "ct_to"}
         assert all(names[name].id > table.id for name in table.next - backward), table.name
         assert table.matches <= set(f.FIELDS) | set(REGISTERS) | {DNS_NAME.name}
         assert table.purpose

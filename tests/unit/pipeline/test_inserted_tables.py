@@ -52,6 +52,7 @@ def test_free_numbers_lie_between_a_stage_and_all_tables_that_lead_to_it(stage: 
         sources.remove(tables.FORWARD_REPLY.id)
     if stage is Stage.INBOUND_ACL:  # Table hairpin returns to table ct_to only what has come from there.
         sources.remove(tables.HAIRPIN.id)
+        sources.remove(tables.HAIRPIN_REPLY.id)  # This table does the same for replies.
     assert max(sources) < min(stage.free_ids) and max(stage.free_ids) < entry.id
     assert tables.BY_ID.keys().isdisjoint(stage.free_ids)
 
