@@ -9,9 +9,9 @@ from ipaddress import IPv4Address
 from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple
 
-from os_ken.lib.packet import arp, dhcp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, vlan
+from os_ken.lib.packet import arp, dhcp, ethernet, icmp, icmpv6, ipv4, ipv6, packet, tcp, udp, vlan
 from os_ken.lib.packet.ether_types import ETH_TYPE_8021Q, ETH_TYPE_ARP, ETH_TYPE_IP, ETH_TYPE_IPV6
-from os_ken.lib.packet.in_proto import IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP
+from os_ken.lib.packet.in_proto import IPPROTO_ICMP, IPPROTO_ICMPV6, IPPROTO_TCP, IPPROTO_UDP
 
 MIN_FRAME_BYTES = 60
 """The minimum length of an Ethernet frame without its check sequence."""
@@ -96,6 +96,11 @@ def tcp_segment(
     return _ip_frame(
         sender, receiver, IPPROTO_TCP, tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window)
     )
+
+
+def udp_datagram(sender: Station, receiver: Station, ports: tuple[int, int]) -> bytes:
+    """Return a frame with an empty UDP datagram. `ports` has the source port and the destination port."""
+    return _ip_frame(sender, receiver, IPPROTO_UDP, udp.udp(*ports))
 
 
 def icmp_error(sender: Station, receiver: Station, kind: int, code: int, quoted: bytes, mtu: int) -> bytes:

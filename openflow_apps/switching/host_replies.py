@@ -15,7 +15,7 @@ from vswitchctl.model.state.adopted_networks import AdoptedHost, AdoptedNetwork
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline import fields as f
-from vswitchctl.pipeline.actions import Action, copy_spec, learn, load, load_spec, move, resubmit
+from vswitchctl.pipeline.actions import Action, copy_spec, encoded, learn, load, load_spec, move, resubmit
 from vswitchctl.pipeline.app import Part
 from vswitchctl.pipeline.cookies import LEARNED_RULE, cookie
 from vswitchctl.pipeline.encode import Match, flow
@@ -98,6 +98,11 @@ def _learning_flows(owner: Owner, priority: int, from_link: Match, host: Adopted
         match: Match = {**from_link, f.ETH_SRC: host.mac, f.IP_PROTO: protocol}
         actions = list(_learn_replies(owner, host, protocol))
         yield flow(GATEWAY, priority, match, actions, L2_LEARNING, cookie=cookie(owner))
+
+
+def encode_learning(owner: Owner, tag: int, host: AdoptedHost, protocol: int) -> bytes:
+    """Return the actions of a packet-out that makes the switch learn from a request, and then drops it."""
+    return encoded(load(NETWORK, tag), *_learn_replies(owner, host, protocol))
 
 
 def _learn_replies(owner: Owner, host: AdoptedHost, protocol: int) -> Iterator[Action]:

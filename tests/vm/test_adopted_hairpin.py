@@ -114,6 +114,35 @@ def test_a_dnat_rule_of_the_host_still_leads_from_one_vm_to_another(host, stack)
     assert not gets_page(other, f"{HOST}:8080")
 
 
+def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, stack):
+    web, other = start_guests(host)
+    set_br_netfilter(host, 1)
+    host.run("nft", OWN_NAT)
+    # Only the server sends, so the switch cannot learn from a packet of the client.
+    web.run("killall httpd; echo 'while echo line; do usleep 200000; done' >/lines")
+    web.run("(nc -ll -p 80 -e sh /lines &); sleep 1")
+    ports = 8080, 8081
+    for port in ports:
+        other.run(f"touch /{port}; (nc {HOST} {port} -e dd of=/{port} bs=1 2>/dev/null &)")
+
+    def count_lines(port):
+        return int(other.run(f"wc -l </{port}")[1])
+
+    def assert_lines_arrive():
+        for port in ports:
+            goal = count_lines(port) + 3
+            until(lambda at=port, goal=goal: count_lines(at) >= goal, f"lines from port {port}", scaled(15))
+
+    assert_lines_arrive()
+    other.run(f"timeout 1 nslookup -port=8080 name {HOST}")  # This leaves a UDP connection.
+    adopt(host)
+    assert_lines_arrive()
+    flows = stack.ofctl("dump-flows", "ovs-default", f"table={HOST_REPLIES.id}").splitlines()
+    assert any("udp" in flow and f"nw_src={WEB},nw_dst={OTHER},tp_src=80," in flow for flow in flows)
+    stack.cli("destroy", "default", "--yes")
+    assert_lines_arrive()
+
+
 def list_static_macs(host):
     entries = host.run("bridge", "fdb", "show", "br", "virbr0").splitlines()
     return {entry.split()[0] for entry in entries if "static" in entry}

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Set
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, ClassVar, Protocol
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.drivers.libvirt import LibvirtDriver
+from vswitchctl.drivers.openflow import OpenFlowDriver
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.feature import Hooks, load_hooks
 from vswitchctl.intent.database import IntentDatabase
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.events import NewEvent
 from vswitchctl.reconcile.announcer import AnnouncementSource, Announcer
 from vswitchctl.reconcile.handle import LoopHandle
@@ -61,8 +63,17 @@ class SettingContext:
 
 
 @dataclass(frozen=True, kw_only=True)
+class TapMove:
+    """The moment before a reconcile pass takes TAP devices out of the Linux bridges of other programs."""
+
+    intent: Intent
+    linux_bridges: Set[str]
+    openflow: OpenFlowDriver
+
+
+@dataclass(frozen=True, kw_only=True)
 class RuntimeHooks(Hooks):
-    """The factories for a feature's background work. The daemon calls each factory once at startup."""
+    """The hooks for a feature's work in the daemon, which calls each factory once at startup."""
 
     module: ClassVar[str] = "runtime"
 
@@ -74,6 +85,8 @@ class RuntimeHooks(Hooks):
     """This hook creates the feature's host settings, which one runner applies and reports."""
     saved_facts: Callable[[Path], SubmittedFacts] = lambda _: {}
     """This hook reads the facts that the first reconcile pass needs from the state directory."""
+    before_move: Callable[[TapMove], None] = lambda _: None
+    """This hook prepares a move of TAP devices. The pass waits for it, so it must be quick and not raise."""
 
 
 def restore_facts(loop: LoopHandle, state_dir: Path) -> None:
@@ -81,6 +94,11 @@ def restore_facts(loop: LoopHandle, state_dir: Path) -> None:
     for hooks in load_hooks(RuntimeHooks).values():
         for fact, value in hooks.saved_facts(state_dir).items():
             loop.submit(fact, value)
+
+
+def prepare_move(move: TapMove) -> None:
+    for hooks in load_hooks(RuntimeHooks).values():
+        hooks.before_move(move)
 
 
 def create_feature_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:

@@ -86,7 +86,7 @@ class FlowPass:
         self.pass_changes = PassChanges()
         self.failures: dict[Owner, str] = {}
         self.pending: dict[Owner, str] = {}
-        self._openflow = openflow
+        self.openflow = openflow
         self._zones = zones
         self._begin = begin
         self._handover = Handover(zones)
@@ -168,9 +168,9 @@ class FlowPass:
     def _connect_bridges(self, timeout: float) -> None:
         """Wait for OpenFlow sessions with all bridges, and learn which conntrack zones they use."""
         bridges = [*self._bridges, *self._held_without_flows()]
-        self._openflow.connect([*bridges, *self._controlled])
+        self.openflow.connect([*bridges, *self._controlled])
         self.replica.keep(bridges)
-        for bridge, error in self._openflow.reach_all(bridges, timeout).items():
+        for bridge, error in self.openflow.reach_all(bridges, timeout).items():
             self._mark_unreachable(bridge, error)
         for bridge in bridges:
             if bridge not in self._unreachable_bridges:
@@ -228,7 +228,7 @@ class FlowPass:
         """Record the desired state, and decide which of the existing bridges the next step updates."""
         self._desired = desired
         controlled = {name for name, spec in desired.ovs.bridges.items() if spec.controller}
-        self._openflow.set_passive(controlled)
+        self.openflow.set_passive(controlled)
         self._controlled = controlled.intersection(existing)
         self._existing = frozenset(existing) - controlled
         self._bridges = sorted(name for name in desired.flows if name in self._existing)
@@ -275,7 +275,7 @@ class FlowPass:
             self.manual.note_installed(self._table(bridge, "flow"), flows.whole)
 
     def _table(self, bridge: str, noun: str) -> Table:
-        session = self._openflow.ask(bridge, lambda channel: channel)
+        session = self.openflow.ask(bridge, lambda channel: channel)
         return Table(self._desired.ovs.bridges[bridge].owner, bridge, noun, session)
 
     def _update_flows(self, bridge: str) -> None:
@@ -374,7 +374,7 @@ class FlowPass:
         counted = _deleted_rule_cookies(removed=delta.remove, added=add)
         old_values = (old_value for old_value, _ in delta.change.values())
         try:
-            refused = self._openflow.apply(
+            refused = self.openflow.apply(
                 bridge, add, list(delta.remove), progress, counted, blank=whole and not existing
             )
             values = chain(add.values(), delta.remove.values(), old_values)
@@ -423,7 +423,7 @@ class FlowPass:
         flows = {key: value for key, value in installed.items() if table_id(key) == PUNT.id}
         if flows:
             progress = self._begin(f"flows of {bridge}", len(flows))
-            for failure in self._openflow.apply(bridge, flows, [], progress):
+            for failure in self.openflow.apply(bridge, flows, [], progress):
                 self._flow_failed(bridge, failure.key, flows, failure.message)
 
     def _delete_unused_meters(self, bridge: str) -> None:
@@ -440,7 +440,7 @@ class FlowPass:
         progress = self._begin(f"meters of {bridge}", len(put) + len(remove))
         # Discard the cached meters first, because the switch may apply the changes without replying.
         self.replica.forget_meters(bridge)
-        refused = self._openflow.apply_meters(bridge, put, present, sorted(remove))
+        refused = self.openflow.apply_meters(bridge, put, present, sorted(remove))
         progress(len(put) + len(remove))
         for meter, reason in refused.items():
             owner = self._desired.meter_owners.get((bridge, meter))
@@ -490,7 +490,7 @@ class FlowPass:
         progress = self._begin(f"groups of {bridge}", len(put) + len(remove))
         # Discard the cached groups first, because the switch may apply the changes without replying.
         self.replica.forget_groups(bridge)
-        refused = self._openflow.apply_groups(bridge, put, present, remove)
+        refused = self.openflow.apply_groups(bridge, put, present, remove)
         progress(len(put) + len(remove))
         installed = self.replica.groups(bridge)
         for number in (*put, *remove):
@@ -539,17 +539,17 @@ class FlowPass:
                 if outdated is None:
                     whole_zones.append(zone)
                 else:
-                    self._openflow.flush_connections(bridge, outdated)
-            self._openflow.flush_zones(bridge, whole_zones)
+                    self.openflow.flush_connections(bridge, outdated)
+            self.openflow.flush_zones(bridge, whole_zones)
         self._zones.flushed(uses)
 
     def read_final_counts(self, ports: Mapping[PortKey, int]) -> None:
         """Read the counters of ports before they are removed. A bridge that does not reply loses them."""
-        queue = self._openflow.final_counts
-        read = cache(self._openflow.counters)
+        queue = self.openflow.final_counts
+        read = cache(self.openflow.counters)
         with suppress(RetryableError):
             for port, number in ports.items():
-                if queue.is_wanted and self._openflow.connected(port.bridge):
+                if queue.is_wanted and self.openflow.connected(port.bridge):
                     counts = read(port.bridge, ())
                     queue.append(
                         FinalCount(port.name, counts.ports.get(number, ()), counts.moment, ends=False)
@@ -561,7 +561,7 @@ class FlowPass:
 
     def clear_released_state(self, bridge: str, released: BridgeHolders, current: BridgeHolders) -> bool:
         """Delete what a bridge has learned or counted for former holders. Return True on success."""
-        state = ReleasedState(self._openflow, self.replica, bridge, released, current)
+        state = ReleasedState(self.openflow, self.replica, bridge, released, current)
         self._run_step(bridge, lambda _: state.clear())
         if bridge in self._unreachable_bridges:
             self.replica.forget(bridge)
@@ -583,7 +583,7 @@ class FlowPass:
         waiting = sorted(self._handover.waiting)
         try:
             for bridge in sorted(self._leftover_bridges(ovs) - self._zones.seen):
-                self._zones.learn_users(bridge, self._openflow.read_apart(bridge).owned)
+                self._zones.learn_users(bridge, self.openflow.read_apart(bridge).owned)
             # A zone that was flushed for one bridge is not flushed again, because it may be in use already.
             grantable = self._zones.grantable(self._handover.uses())
             uses = {(zone, user) for zone, user in grantable if zone not in held_zones}

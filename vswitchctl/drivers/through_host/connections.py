@@ -18,7 +18,10 @@ CT_GET = 0x101
 CT_DELETE = 0x102
 CTA_TUPLE_ORIG = 1
 CTA_TUPLE_REPLY = 2
+CTA_STATUS = 3
 CTA_ZONE = 18
+CTA_STATUS_MASK = 26
+IPS_DST_NAT = 1 << 5
 CTA_TUPLE_IP = 1
 CTA_TUPLE_PROTO = 2
 CTA_PROTO_NUM = 1
@@ -28,6 +31,8 @@ CTA_PROTOINFO = 4
 CTA_PROTOINFO_TCP = 1
 CTA_PROTOINFO_TCP_STATE = 1
 TCP_CONNTRACK_ESTABLISHED = 3
+TCP_CONNTRACK_TIME_WAIT = 7
+TCP_CONNTRACK_CLOSE = 8
 NFGENMSG_SIZE: Final = 4
 
 
@@ -57,9 +62,33 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
         channel.run(deletions)  # An entry may have expired in the meantime.
 
 
-def _dump(channel: Channel) -> Iterator[tuple[bytes, dict[int, bytes]]]:
-    header = HEADER.pack(HEADER.size + NFGENMSG_SIZE, CT_GET, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
-    for body in channel.stream(header + bytes(NFGENMSG_SIZE), "connections"):
+def list_dnat_replies() -> Iterator[Direction]:
+    """Yield the reply direction of each open IPv4 connection whose destination the host has translated.
+
+    Raises ApplyError and OSError.
+    """
+    status = IPS_DST_NAT.to_bytes(4)
+    # Linux filters by the status since 5.15 (ctnetlink_filter_match in nf_conntrack_netlink.c).
+    selector = bytes([socket.AF_INET, 0, 0, 0])
+    selector += attribute(CTA_STATUS, status) + attribute(CTA_STATUS_MASK, status)
+    with closing(Channel(0, NETLINK_NETFILTER)) as channel:
+        for _, fields in _dump(channel, selector):
+            if int.from_bytes(fields[CTA_STATUS]) & IPS_DST_NAT and not _has_closed(fields):
+                yield _parse(fields[CTA_TUPLE_REPLY])
+
+
+def _has_closed(fields: dict[int, bytes]) -> bool:
+    info = attributes(fields.get(CTA_PROTOINFO, b""), 0)
+    tcp = attributes(info.get(CTA_PROTOINFO_TCP, b""), 0)
+    state = int.from_bytes(tcp.get(CTA_PROTOINFO_TCP_STATE, b""))
+    return state in (TCP_CONNTRACK_TIME_WAIT, TCP_CONNTRACK_CLOSE)
+
+
+def _dump(
+    channel: Channel, selector: bytes = bytes(NFGENMSG_SIZE)
+) -> Iterator[tuple[bytes, dict[int, bytes]]]:
+    header = HEADER.pack(HEADER.size + len(selector), CT_GET, NLM_F_REQUEST | NLM_F_DUMP, 0, 0)
+    for body in channel.stream(header + selector, "connections"):
         fields = attributes(body, NFGENMSG_SIZE)
         if CTA_ZONE not in fields:
             yield body, fields

@@ -36,7 +36,7 @@ def _adopted_networks(
             tag=plan.tags[name],
             link=None,
             passes_tags=_can_pass_tags(topology, name),
-            host=_describe_host(topology, name),
+            host=describe_host(topology, name),
             router=_describe_router(topology, name, zones),
         )
         links = {bridge: plan.owner(link) for bridge, link in list_external_links(topology, name)}
@@ -53,7 +53,7 @@ def _can_pass_tags(topology: Topology, network: str) -> bool:
     return not has_trunk and not uplinks_of(topology, network)
 
 
-def _describe_host(topology: Topology, name: str) -> AdoptedHost | None:
+def describe_host(topology: Topology, name: str) -> AdoptedHost | None:
     network = topology.networks[name]
     adopted = network.adopted
     if adopted is None or adopted.ip is None or adopted.mac is None:

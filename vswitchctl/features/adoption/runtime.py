@@ -1,4 +1,4 @@
-"""Keep the host's settings for the adopted networks."""
+"""Keep the host's settings for the adopted networks, and prepare the moves of their VMs."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any
 
 from vswitchctl.features.adoption.held_nics import HeldNics
 from vswitchctl.features.adoption.link_filter import LinkFilter
+from vswitchctl.features.adoption.open_connections import keep_open_connections
 from vswitchctl.features.adoption.static_hosts import StaticHosts
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks, SettingContext
 from vswitchctl.reconcile.host_setting import HostSetting
@@ -19,4 +20,4 @@ def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:
         yield StaticHosts()
 
 
-HOOKS = RuntimeHooks(settings=create_settings)
+HOOKS = RuntimeHooks(settings=create_settings, before_move=keep_open_connections)
