@@ -181,11 +181,21 @@ def test_the_hosts_packets_for_an_adopted_vm_are_not_flooded(host, stack):
     until(lambda: list_static_macs(host) == set(MACS.values()), "the restarted VM has its entry")
     assert count_flooded_segments(host, other, 7001) == 0
 
+    # Without the daemon, the entry must follow the VM into the Linux bridge.
+    stack.kill_daemon()
+    host.virsh("destroy", "other")
+    other = host.boot("other")
+    reaches(other, GATEWAY)
+    stack.cli("up")
+    until(lambda: not host.master(host.tap("other", MACS["other"])), "the VM is plugged again")
+    until(lambda: list_static_macs(host) == set(MACS.values()), "the entry is on the link again")
+    assert count_flooded_segments(host, other, 7002) == 0
+
     # The bridge must still learn an address that the topology does not know.
     web.run("killall udhcpc; ip link set eth0 down; ip link set eth0 address 52:54:00:aa:00:09 up")
     host.run("ip", "neighbour", "flush", "dev", "virbr0")
     reaches(web, GATEWAY)
-    assert count_flooded_segments(host, web, 7002) == 0
+    assert count_flooded_segments(host, web, 7003) == 0
 
     stack.cli("destroy", "default", "--yes")
     reaches(other, GATEWAY)
