@@ -18,11 +18,13 @@ from tests.support.api.schema_calls import Asker, Made, operations
 from tests.support.api.served_api import Served, new_app, served_api
 from vswitchctl.api.examples import EXAMPLES, NAME
 from vswitchctl.api.fan_out import Alone
+from vswitchctl.api.routes import probe
 from vswitchctl.model.views.acls import AclLogLine, AclRuleView
 from vswitchctl.model.views.connections import ConnectionView, MacView, MeterView, QueueView
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.flows import FlowView
 from vswitchctl.model.views.migrations import MigrationView
+from vswitchctl.model.views.probe import PortReport
 from vswitchctl.model.views.top import TopView
 from vswitchctl.model.views.trace import DroppedPacket, TraceView
 from vswitchctl.model.views.verify import VerifyView
@@ -88,6 +90,7 @@ BODIES = {
     "put_node": [EXAMPLES["NodeDocument"]],
     "plan_node": [WEB1, EXAMPLES["NodeDocument"]],
     "trace_packet": [EXAMPLES["TraceRequest"]],
+    "take_probe_step": [EXAMPLES["ProbeStep"]],
     "announce_address": [{"address": "192.0.2.9"}],
     "accept_warning": [EXAMPLES["AcceptRequest"]],
     "withdraw_acceptance": [EXAMPLES["WarningSelection"]],
@@ -98,11 +101,16 @@ BODIES = {
 
 @pytest.fixture(scope="module")
 def asker() -> Iterator[Asker]:
-    # Only a member can announce its address, so the host pretends that the caller is one.
+    # Only a member can announce its address or ask for a probe's step, so the caller is taken for one.
     members = SimpleNamespace(
         accept_announcement=lambda *_: None, closed_ports=lambda _: {}, record=lambda: None
     )
-    with served_api() as served, patch.object(Alone, "members", members):
+    member = SimpleNamespace(name="host hv2", host="hv2")
+    with (
+        served_api() as served,
+        patch.object(Alone, "members", members),
+        patch.object(probe, "caller_of", return_value=member),
+    ):
         fill(served)
         yield Asker(DOCUMENT, served.http, KNOWN, BODIES)
 
@@ -128,6 +136,7 @@ def fill(served: Served) -> None:
     service.findings = (one(FindingView), clock)
     service.top_views = (one(TopView),)
     service.trace_views["client:eth0"] = one(TraceView)
+    service.probes.local = SimpleNamespace(run=lambda _: one(PortReport))
     service.verify_views[NAME] = one(VerifyView)
     service.dropped = [(one(DroppedPacket),)] if "DroppedPacket" in EXAMPLES else ()
 
