@@ -357,6 +357,9 @@ def test_a_change_is_made_once_although_the_browser_drops_its_requests(open_offi
     office = open_office(expected=("ERR_FAILED",))
     dropped = []
 
+    def read_generation() -> int:
+        return json.loads(office.run("vswitchctl history office --json"))[-1]["generation"]
+
     def drop_first_reply(route: Route) -> None:
         request = route.request
         if request.method == "GET" or (request.method, request.url) in dropped:
@@ -366,12 +369,13 @@ def test_a_change_is_made_once_although_the_browser_drops_its_requests(open_offi
         route.fetch()
         route.abort()
 
+    generation = read_generation()
     office.page.route(re.compile("/api/v1/topologies"), drop_first_reply)
     show(office.page, "networks")
     change_with_form(office.page, "Change network db", {"Subnets": "10.9.0.0/24"})
     assert {method for method, _ in dropped} == {"POST", "PUT"}
     assert office.run("vswitchctl export office") == office.text.replace("10.2.0.", "10.9.0.")
-    assert len(json.loads(office.run("vswitchctl history office --json"))) == 2
+    assert read_generation() == generation + 1
 
 
 def test_a_floating_ip_is_added_changed_and_deleted(open_office: OpenOffice) -> None:
