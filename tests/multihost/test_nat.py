@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import socket
 import subprocess
 import sys
 import time
@@ -16,10 +17,13 @@ import yaml
 
 from openflow_apps.switching.learning import rarp_announcement
 from tests.support.commands import run
+from tests.support.lab.exit_host import namespace
 from tests.support.lab.labs import Lab
 from tests.support.lab.site import Site
 from tests.support.scenarios.nat import ASK
 from tests.support.traffic import line_stream as lines
+from tests.support.traffic.frames import socket_in
+from tests.support.traffic.held_connections import HeldConnection, hold_connection
 from tests.support.waiting import until, until_no_problems
 from vswitchctl.drivers.conntrack.select import REFRESH_INTERVAL
 from vswitchctl.features.lan.shared_routers import shared_routers
@@ -162,6 +166,31 @@ def test_a_denial_holds_for_a_sender_that_another_host_translates(lab: NatLab) -
         assert json.loads(lab.run("hv1", "vswitchctl", "verify", "nat-site", "--json"))["differences"] == []
     finally:
         lab.apply(lab.file.read_text())
+
+
+def test_a_new_denial_blocks_an_open_connection_that_another_host_translates(lab: NatLab) -> None:
+    document = yaml.safe_load(lab.file.read_text())
+    denial = {"direction": "in", "action": "deny", "from": {"network": "red-web"}}
+    document["acls"]["served"].insert(0, denial)
+    with ExitStack() as stack:
+
+        def open_tcp(node: str) -> socket.socket:
+            path = namespace(lab, HOSTS[node], node)
+            return stack.enter_context(socket_in(path, socket.AF_INET, socket.SOCK_STREAM))
+
+        def hold(client: str, server: str, port: int) -> HeldConnection:
+            destination = SEEN[server], port
+            return stack.enter_context(hold_connection(open_tcp(client), open_tcp(server), destination, 80))
+
+        blocked = hold("red-1", "red-2", 80), hold("red-2", "red-3", 8080)
+        kept = hold("blue-1", "red-2", 80), hold("blue-1", "red-3", 8080)
+        stack.callback(lab.apply, lab.file.read_text())
+        lab.apply(yaml.safe_dump(document, sort_keys=False))
+        for connection in blocked:
+            assert not connection.carries_reply(), connection
+            assert not connection.carries_request(), connection
+        for connection in kept:
+            assert connection.carries_reply(), connection
 
 
 def test_every_host_reaches_the_outside_lan_directly_and_announces_new_addresses(lab: NatLab) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import socket
+from collections import Counter
 from contextlib import ExitStack, suppress
 from itertools import product
 
@@ -89,6 +91,15 @@ def fragments_arrive(sender, address, port, receiver="web1"):
         client.sendto(bytes(2900), (address, port))
         return bool(server.recv(3000))
     return False
+
+
+def count_cuts(stack, file):
+    """Return the number of connections that a plan lists, for each kind of interruption."""
+    plan = json.loads(stack.call("plan", str(file), "--json").stdout)
+    counts = Counter()
+    for interruption in plan.get("interruptions", ()):
+        counts[interruption["kind"]] += interruption.get("count", 0)
+    return counts
 
 
 def check_denials(stack, file, forwarding, floating):
@@ -178,6 +189,7 @@ def test_a_new_denial_blocks_open_connections_in_both_directions(
         kept = [hold("desk2", kind, *entrance) for kind, entrance in ways]
         kept.append(hold("friend", socket.SOCK_STREAM, forwarding, 8081, 81))
         kept.append(hold("friend", socket.SOCK_STREAM, floating, 81, 81))
+        assert count_cuts(stack, stricter) == {"connections": len(blocked)}
         stack.apply(stricter)
         for connection in blocked:
             assert not connection.carries_reply(), connection

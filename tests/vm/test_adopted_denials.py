@@ -60,7 +60,10 @@ def test_a_new_denial_blocks_open_connections_through_a_forward(host, stack):
         kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
         blocked = [hold("other", kind) for kind in kinds]
         kept = [hold("friend", kind) for kind in kinds]
-        stack.apply_text(text.replace(f"[{ALLOW}]", f"[{DENY}, {ALLOW}]"))
+        file.write_text(text.replace(f"[{ALLOW}]", f"[{DENY}, {ALLOW}]"))
+        # The host has masqueraded the clients, so the plan cannot tell them apart.
+        assert "may cut 2 open connections" in stack.call("plan", str(file)).stdout
+        stack.apply(file)
         for connection in blocked:
             assert not connection.carries_reply(), connection
             assert not connection.carries_request(), connection

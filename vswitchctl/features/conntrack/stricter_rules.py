@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from functools import cache, partial
 from ipaddress import IPV4LENGTH, IPV6LENGTH
 from itertools import chain
 from operator import attrgetter
@@ -16,11 +17,13 @@ from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.compiler.port_masks import PORT_COUNT
 from vswitchctl.features.acl.compile_rules import AclSets
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
+from vswitchctl.model.state.hairpin import denies_by_name
 from vswitchctl.model.switch import AclRule, AddressTerm
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import OF_VERSION, WHOLE, services
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
+from vswitchctl.topology.queries.hairpin import find_nat_receivers
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
 
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
@@ -88,6 +91,7 @@ def find_tightened(rewiring: Rewiring) -> tuple[set[str], set[str]]:
     stateless = set[str]()
     old_sets = AclSets()
     new_sets = AclSets()
+    get_nat_receivers = cache(partial(find_nat_receivers, new))
     for (old_acls, new_acls), ends in _find_candidates(rewiring).items():
         has_dns_rule = any(rule.peer.dns for name in new_acls for rule in new.acls[name])
         if has_dns_rule and closed_subnets(old) != closed_subnets(new):
@@ -101,6 +105,8 @@ def find_tightened(rewiring: Rewiring) -> tuple[set[str], set[str]]:
                 tightened.update(ends)
             if not before or _allows_more((rule for rule in before if not rule.stateful), after):
                 stateless.update(ends)
+        if _denies_more_by_name(old_rules, new_rules):
+            tightened.update(get_nat_receivers().intersection(ends))
     return tightened, stateless
 
 
@@ -161,6 +167,13 @@ def _denies_more_replies(old: Set[_Extent], new: Iterable[_Extent]) -> bool:
     """Check for a new stateless denial, which also drops replies to the other direction."""
     denials = (rule for rule in new if not rule.allow and not rule.stateful)
     return not all(_is_covered(denial, old) for denial in denials)
+
+
+def _denies_more_by_name(old: Iterable[AclRule], new: Iterable[AclRule]) -> bool:
+    """Check for a new inbound denial of a peer, which holds behind NAT even after a rule for `outside`."""
+    former = {_Extent.of(rule) for rule in old if rule.inbound and denies_by_name(rule)}
+    denials = (_Extent.of(rule) for rule in new if rule.inbound and denies_by_name(rule))
+    return not all(_is_covered(denial, former) for denial in denials)
 
 
 def _is_covered(denial: _Extent, others: Set[_Extent]) -> bool:

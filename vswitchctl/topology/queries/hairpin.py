@@ -26,6 +26,17 @@ def list_receivers(topology: Topology, router: Router, targets: Iterable[str]) -
                 yield Receiver(end, found.port)
 
 
+def find_nat_receivers(topology: Topology) -> set[str]:
+    """Return the interfaces behind all floating IPs and port forwards."""
+    ends = set[str]()
+    for router in topology.routers.values():
+        targets = list(router.floating.values())
+        for forward in router.forwards:
+            targets += forward.to
+        ends.update(receiver.end for receiver in list_receivers(topology, router, targets))
+    return ends
+
+
 def find_tenants(topology: Topology, network: str) -> frozenset[str]:
     """Return the tenants in whose rules an address of a network stands for its endpoint.
 
