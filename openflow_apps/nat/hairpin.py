@@ -81,7 +81,7 @@ _ANY_FRAGMENT = (1, 1)
 
 
 class _Direction(NamedTuple):
-    """What differs between requests and replies. `entrance` is the field with the server's outer address."""
+    """The tables and fields for requests or for replies. `entrance` has the server's outer address."""
 
     table: Table
     rules: RuleTables

@@ -46,7 +46,7 @@ class Senders(NamedTuple):
 
 
 class Hairpin(NamedTuple):
-    """What a bridge checks. `rules` pairs each rule with the number of its ACL set."""
+    """The checks of one bridge. `rules` pairs each rule with the number of its ACL set."""
 
     senders: tuple[Senders, ...]
     entrances: tuple[Entrance, ...]
