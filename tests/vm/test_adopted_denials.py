@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import socket
 from contextlib import ExitStack
 
@@ -54,9 +53,13 @@ def test_a_new_denial_blocks_open_connections_through_a_forward(host, stack):
         def is_forwarded():
             with open_socket(host.machine.path("/run/netns/friend"), socket.SOCK_STREAM) as client:
                 client.settimeout(scaled(1))
-                return client.connect_ex((HOST, 8080)) == errno.ECONNREFUSED
+                return client.connect_ex((HOST, 8080)) == 0
 
-        until(is_forwarded, "the forward leads to a closed port")
+        with open_socket(host.machine.path("/run/netns/web"), socket.SOCK_STREAM) as listener:
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.bind(("", 80))
+            listener.listen()
+            until(is_forwarded, "the forward leads to the server")
         kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
         blocked = [hold("other", kind) for kind in kinds]
         kept = [hold("friend", kind) for kind in kinds]
