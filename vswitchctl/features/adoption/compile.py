@@ -10,7 +10,7 @@ from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
-from vswitchctl.features.nat.compile_translations import router_zones
+from vswitchctl.features.nat.compile_translations import nat_zones
 from vswitchctl.model.document.routers import Router
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import tag_of
@@ -22,7 +22,7 @@ from vswitchctl.topology.queries.nat import Target, floating_target, target
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
 
 
-@step(forwarding_plan, router_zones, compare=True)
+@step(forwarding_plan, nat_zones, compare=True)
 def _adopted_networks(
     plan: ForwardingPlan, zones: Mapping[str, int]
 ) -> dict[str, tuple[AdoptedNetwork, ...]]:

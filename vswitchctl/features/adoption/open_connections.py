@@ -23,6 +23,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.pipeline.fields import PROTO_TCP, PROTO_UDP
 from vswitchctl.reconcile.feature_hooks import TapMove
+from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.adopted import list_external_links
 
 LOG = logging.getLogger(__name__)
@@ -39,7 +40,9 @@ def keep_open_connections(move: TapMove) -> None:
             try:
                 _teach_switch(move.openflow, stored, facts.network)
             except (VswitchctlError, OSError) as error:
-                LOG.warning("connections in %s that use a DNAT rule may be cut: %s", facts.bridge, error)
+                owner = Owner(stored.topology.name, Section.NETWORKS.id(facts.network))
+                message = "connections in %s that use a DNAT rule may be cut: %s"
+                LOG.warning(message, facts.bridge, error, extra=about(owner))
 
 
 def _teach_switch(openflow: OpenFlowDriver, stored: Stored, network: str) -> None:

@@ -8,10 +8,11 @@ from ipaddress import IPv4Address
 
 from vswitchctl.compiler.cache import step
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, routing_plan
-from vswitchctl.compiler.inputs import HOST_GUARD, ZONES
+from vswitchctl.compiler.inputs import HOST_GUARD
 from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.features.acl.compile import compiled_sets, set_numbers
 from vswitchctl.features.nat.compile_routers import bridge_nats
+from vswitchctl.features.nat.compile_translations import nat_zones
 from vswitchctl.model.document.routers import Router
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
@@ -25,7 +26,7 @@ from vswitchctl.topology.queries.nat import forward_address
 from vswitchctl.topology.queries.through_host import find_exits
 
 
-@step(routing_plan, set_numbers, ZONES, compare=True)
+@step(routing_plan, set_numbers, nat_zones, compare=True)
 def _entrances(
     plan: ForwardingPlan, numbers: Mapping[Names, int], zones: Mapping[str, int]
 ) -> list[Entrance]:
