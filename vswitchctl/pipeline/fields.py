@@ -369,7 +369,7 @@ See ovs-fields(7).
 CT_ZONE = _declare_field("ct_zone", NXM, 106, 2, maskable=False)
 CT_MARK = _declare_field("ct_mark", NXM, 107, 4)
 CT_LABEL = _declare_field("ct_label", NXM, 108, 16)
-CT_NW_SRC = _declare_field("ct_nw_src", NXM, 120, 4, prereq=_TRACKED)
+CT_NW_SRC = _declare_field("ct_nw_src", NXM, 120, 4, prereq=(*_TRACKED, *_IPV4))
 CT_NW_PROTO = _declare_field("ct_nw_proto", NXM, 119, 1, maskable=False, prereq=_TRACKED)
 # The ports of a connection in its original direction. For ICMP, the fields hold the type and the code.
 CT_TP_SRC = _declare_field("ct_tp_src", NXM, 124, 2, prereq=_CT_PORTS)
