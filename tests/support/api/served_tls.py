@@ -81,6 +81,8 @@ def host_files(path: Path, host: str = "hv1") -> authority.Directory:
 
 @contextlib.contextmanager
 def served_tls(limits: ApiLimits | None = None, listen: str = "127.0.0.1:0") -> Iterator[ServedTls]:
+    # Many tests share one token. Those of the limits pass their own.
+    limits = limits or ApiLimits(rate=10_000)
     service, store = MemoryService(), MemoryTokens()
     tokens = TokenService(store)
     with short_directory() as directory:
