@@ -149,7 +149,7 @@ def bind_tcp(text: str, setting: str = "api_listen") -> socket.socket:
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         # Accepted sockets inherit this. Without it, the body of a reply waits 40 ms for the client to
-        # acknowledge the head. asyncio sets it only if `proto` is not 0 (_set_nodelay in base_events.py).
+        # acknowledge the head. asyncio sets it only if `proto` is not 0 (asyncio.base_events._set_nodelay).
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if family == socket.AF_INET6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
