@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -188,10 +189,9 @@ def test_a_host_that_is_cut_off_is_not_waited_for_as_a_busy_one(hosts: Pair) -> 
         finally:
             run("ip", "-n", "hv2", "link", "set", "under", "up")
 
-    until(
-        lambda: "does not reply at address 192.0.2.2:6644: the connection was closed" in said(),
-        "it is given up",
-    )
+    # Since Python 3.13 (gh-115627), a TLS socket raises the kernel's reason. A timeout would give neither.
+    is_ended = re.compile("does not reply at address 192.0.2.2:6644: (the connection was closed|No route)")
+    until(lambda: is_ended.search(said()), "it is given up")
 
 
 # -- certificates ------------------------------------------------------------------------------------------
