@@ -114,6 +114,36 @@ def test_a_dnat_rule_of_the_host_still_leads_from_one_vm_to_another(host, stack)
     assert not gets_page(other, f"{HOST}:8080")
 
 
+def test_the_hosts_rules_for_bridges_hold_for_adopted_vms(host, stack):
+    web, other = start_guests(host)
+    set_br_netfilter(host, 1)
+    host.run("nft", OWN_NAT)
+
+    def set_bridge_chain(hook, body):
+        chain = f"chain own {{ type filter hook {hook} priority -10; {body}; }}"
+        host.run("nft", f"table bridge own; delete table bridge own; table bridge own {{ {chain}; }}")
+
+    def pings_host(guest):
+        return guest.succeeds(f"ping -c1 -W{scaled(1):.0f} {HOST}")
+
+    set_bridge_chain("input", f"ip saddr {OTHER} ip daddr {HOST} drop")
+    adopt(host)
+    reaches(web, HOST)
+    assert not pings_host(other)
+    for hook, body in (
+        ("input", "policy drop"),
+        ("prerouting", f'iifname != "vnet9" ether saddr {MACS["other"]} meta l4proto icmp drop'),
+    ):
+        # A network filter of libvirt has such a rule for a VM that has stayed in its bridge.
+        set_bridge_chain("prerouting", 'iifname "vnet*" drop')
+        until(lambda: gets_page(other, f"{HOST}:8080"), "the DNAT rule works", scaled(20))
+        assert pings_host(other)
+        set_bridge_chain(hook, body)
+        until(lambda: not list_static_macs(host), "the daemon has noticed the rule", scaled(20))
+        assert not pings_host(other)
+    assert pings_host(web)
+
+
 def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, stack):
     web, other = start_guests(host)
     set_br_netfilter(host, 1)

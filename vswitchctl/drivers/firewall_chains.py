@@ -8,6 +8,7 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -17,6 +18,9 @@ from vswitchctl.drivers.through_host.table import TIMEOUT, list_ruleset
 from vswitchctl.errors import ApplyError
 
 VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}
+
+_LEGACY_EBTABLES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
+"""The modules of ebtables-legacy, from net/bridge/netfilter/Makefile of Linux."""
 
 
 class Chain(NamedTuple):
@@ -75,6 +79,36 @@ def find_dropping_chains(*hooks: str, families: Collection[str] = VERSIONS_OF_FA
         elif drops:
             found.selectively.append(chain)
     return found
+
+
+def has_legacy_ebtables() -> bool:
+    """Check whether ebtables-legacy is in use, whose rules nft cannot list."""
+    return any(Path("/sys/module", module).exists() for module in _LEGACY_EBTABLES)
+
+
+def has_bridge_rules(port: str) -> bool:
+    """Check whether a rule may apply to what a Linux bridge's port passes to the host. Raises ApplyError."""
+    objects = list_ruleset("bridge")
+    on_the_way = set[tuple[str, str]]()
+    for chain in (entry["chain"] for entry in objects if "chain" in entry):
+        if chain.get("hook") in ("prerouting", "input"):
+            if chain["policy"] == "drop":
+                return True
+            on_the_way.add((chain["table"], chain["name"]))
+    for rule in (entry["rule"] for entry in objects if _is_foreign_rule(entry)):
+        is_for_others = any(_excludes_port(statement, port) for statement in rule["expr"])
+        if (rule["table"], rule["chain"]) in on_the_way and not is_for_others:
+            return True
+    return False
+
+
+def _excludes_port(statement: dict[str, Any], port: str) -> bool:
+    """Check whether a statement matches another port by name, as libvirt's network filters do."""
+    match statement.get("match"):
+        case {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": str(name)}:
+            is_set = name.startswith("@")
+            return not is_set and not fnmatchcase(port, name)
+    return False
 
 
 def find_obstacles(device: str) -> list[str]:

@@ -55,7 +55,7 @@ def has_fib() -> bool:
     return True
 
 
-def list_ruleset() -> list[dict[str, Any]]:
+def list_ruleset(only_family: str | None = None) -> list[dict[str, Any]]:
     """Return the objects of all other tables, without the elements of sets. Raises ApplyError.
 
     nft 1.0.6 can garble its JSON from a table with a flag onwards, so the held copy must never be listed.
@@ -63,7 +63,7 @@ def list_ruleset() -> list[dict[str, Any]]:
     chains = [entry["chain"] for entry in _list({"chains": {}}) if "chain" in entry]
     objects = []
     for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
-        if not name.startswith(TABLES):
+        if not name.startswith(TABLES) and only_family in (None, family):
             objects += _list({"table": {"family": family, "name": name}})
     return objects
 

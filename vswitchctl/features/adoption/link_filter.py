@@ -8,6 +8,8 @@ directly to the host, which routes them. The link gets that address too, so the 
 The bridge cannot learn from those packets, and would flood the host's replies once the sender's address had
 aged out (br_dev_xmit in net/bridge/br_device.c). The filter therefore takes only the packets of the NICs for
 which the link has a static forwarding entry.
+
+Those packets would also skip the host's rules for bridges, so the filter takes none while there are any.
 """
 
 from __future__ import annotations
@@ -16,14 +18,17 @@ import errno
 import math
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Set
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
+from vswitchctl.drivers.firewall_chains import has_bridge_rules, has_legacy_ebtables
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink import fdb, ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
+from vswitchctl.drivers.netlink.nftables import read_generation
+from vswitchctl.errors import ApplyError
 from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.adopted_networks import AdoptedFacts
@@ -31,10 +36,11 @@ from vswitchctl.model.state.resources import ObservedNetlink, Owner
 from vswitchctl.pipeline.fields import ETH_TYPE_IPV4
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.adopted import list_external_links
 
 POLL_INTERVAL: Final = 5.0
-"""The seconds between two looks at br_netfilter, which Docker turns on without an event."""
+"""The seconds between two looks at the firewall. Docker turns br_netfilter on without an event."""
 
 MAX_SENDERS: Final = 800
 """Each sender needs five instructions, and a program may have 4,096 (BPF_MAXINSNS in linux/bpf_common.h)."""
@@ -58,8 +64,8 @@ class LinkFilter(HostSetting[str, _Host]):
     name = "the filters on the links of adopted networks"
 
     def __init__(self) -> None:
-        self._is_needed: bool | None = None
-        """Whether br_netfilter was on when the filters were set, or None if there are no links."""
+        self._firewall: bytes | None = None
+        """The result of `_read_firewall` when the filters were set, or None if there are no links."""
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[_Host]]:
         wanted: dict[str, Wanted[_Host]] = {}
@@ -69,12 +75,14 @@ class LinkFilter(HostSetting[str, _Host]):
         return wanted
 
     def apply(self, difference: Mapping[str, _Host | None], inputs: SettingInputs) -> dict[str, Problem]:
-        is_needed = filters_bridges(4)
-        self._is_needed = is_needed if any(difference.values()) else None
+        firewall = _read_firewall()
+        self._firewall = firewall if any(difference.values()) else None
         problems = {}
         with closing(Channel(0)) as channel:
             for device, host in difference.items():
-                error = _set_filter(channel, device, host, is_needed) if host is not None else None
+                if host is None:
+                    continue
+                error = _set_filter(channel, device, host, _may_hand_over(device, firewall))
                 if error is not None:
                     problems[device] = Problem(
                         "failed", f"cannot set up the ingress filter of {device}: {error}"
@@ -85,12 +93,33 @@ class LinkFilter(HostSetting[str, _Host]):
         return bool(pass_changes.changes)  # The link may be new, or a restart may have taken a VM's entry.
 
     def poll(self) -> float:
-        if self._is_needed is None:
+        if self._firewall is None:
             return math.inf
-        return POLL_INTERVAL if self._is_needed == filters_bridges(4) else 0.0
+        return POLL_INTERVAL if self._firewall == _read_firewall() else 0.0
 
     def peek(self) -> float:
         return self.poll()
+
+
+def _read_firewall() -> bytes:
+    """Return the generation of the host's rules, or nothing if no filter may take packets in any case."""
+    if filters_bridges(4) and not has_legacy_ebtables():
+        with suppress(OSError):  # The kernel has no nftables.
+            return read_generation()
+    return b""
+
+
+def _may_hand_over(device: str, firewall: bytes) -> bool:
+    try:
+        return bool(firewall) and not _has_bridge_rules(device, firewall)
+    except ApplyError:
+        return False  # Rules that nft cannot list must hold too.
+
+
+@function_cache(maxsize=64)
+def _has_bridge_rules(device: str, generation: bytes) -> bool:
+    """Run nft only once for each generation of the rules, because each VM's start sets the filter."""
+    return has_bridge_rules(device)
 
 
 def _list_links(
@@ -125,13 +154,13 @@ def _list_macs(topology: Topology, network: str, bridge: str, present: Set[Owner
                 yield topology.endpoint_mac(end)
 
 
-def _set_filter(channel: Channel, device: str, host: _Host, is_needed: bool) -> OSError | None:
+def _set_filter(channel: Channel, device: str, host: _Host, hands_over: bool) -> OSError | None:
     try:
         index = socket.if_nametoindex(device)
         bridge = socket.if_nametoindex(host.bridge)
     except OSError as missing:
         return missing
-    senders = host.senders if is_needed else frozenset()
+    senders = host.senders if hands_over else frozenset()
     static = fdb.read_static_macs(channel, index)
     # An entry comes before the filter takes its sender's packets, and goes afterwards.
     requests = [ingress_filter.add_qdisc(index), message.set_link("", index=index, mac=host.mac)]
@@ -165,9 +194,10 @@ def _match_ipv4(senders: Iterable[str], receiver: str) -> bytes:
 
 
 def _match_sender(mac: str) -> list[bpf.Line]:
-    """Return the test for one sender, which expects and leaves the last four octets of the source in A.
+    """Return the test for one sender.
 
-    It has its own return, because a conditional jump can skip at most 255 instructions.
+    The register A must hold the last four octets of the source, and holds them again afterwards. The test has
+    its own return, because a conditional jump can skip at most 255 instructions.
     """
     octets = message.mac_bytes(mac)
     return [
