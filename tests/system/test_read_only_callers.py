@@ -7,6 +7,7 @@ import re
 import select
 import socket
 from functools import partial
+from itertools import groupby
 
 import httpx
 import pytest
@@ -140,7 +141,11 @@ def test_a_viewer_gets_the_same_plan_but_no_connection_to_a_new_switch(stack, cl
         + "  ro-new: {kind: namespace, tenant: red, bridge: ro-br, interfaces: {eth0: {network: web}}}\n"
     )
     with client() as viewer, stack.http() as root, socket.create_server(("127.0.0.1", 0)) as listener:
-        assert plan(viewer, added) == plan(root, added)
+        planned = plan(viewer, added)
+        assert planned == plan(root, added)
+        names = [change["name"] for change in planned["changes"] if change["action"] == "add"]
+        tables = re.findall(r"ro-br (classify|port_security|l2_lookup|output),", " ".join(names))
+        assert [table for table, _ in groupby(tables)] == ["classify", "port_security", "l2_lookup", "output"]
         port = listener.getsockname()[1]
         switch = (
             f"{{kind: bridge, host: hv1, ovsdb: 'tcp:127.0.0.1:{port}', openflow: 'tcp:127.0.0.1:{port}'}}"
