@@ -61,6 +61,8 @@ FROM_HOST = 1002
 # The priorities in the tables hairpin and hairpin_reply.
 DROP = 120
 HOST_ADDRESS = 110
+INVALID_ICMP = 106
+INVALID_FRAGMENT = 105
 ENTRANCE = 100
 DEFAULT = 0
 
@@ -176,7 +178,8 @@ def _shared_flows(owner: Owner, host_addresses: Sequence[int]) -> Iterator[Flow]
 def _direction_flows(direction: _Direction, host_addresses: Sequence[int], mark: int) -> Iterator[Flow]:
     table = direction.table
     yield flow(table, DROP, {DENIED: 1}, cookie=mark)
-    yield flow(table, DROP - 1, {**IPV4, f.IP_FRAG: _ANY_FRAGMENT, f.CT_STATE: (INV, INV)}, cookie=mark)
+    invalid: Match = {**IPV4, f.IP_FRAG: _ANY_FRAGMENT, f.CT_STATE: (INV, INV)}
+    yield flow(table, INVALID_FRAGMENT, invalid, cookie=mark)
     for address in host_addresses:
         match: Match = {**IPV4, direction.entrance: address, _IS_OF_HOST: 0}
         yield flow(table, HOST_ADDRESS, match, [load(_IS_OF_HOST, 1), resubmit(table)], cookie=mark)
@@ -185,6 +188,11 @@ def _direction_flows(direction: _Direction, host_addresses: Sequence[int], mark:
     yield flow(table, DEFAULT, {direction.origin: _FROM_NAT}, to_nat, cookie=mark)
     to_link = [clear, ct_clear(), resubmit(CT_TO)]
     yield flow(table, DEFAULT, {direction.origin: _FROM_LINK}, to_link, cookie=mark)
+    # Every echo reply is invalid on a link, which stores no connections. Only a floating IP forwards ICMP.
+    echo: Match = {**invalid, f.IP_PROTO: f.PROTO_ICMP, direction.origin: _FROM_LINK}
+    if direction is _REQUESTS:
+        echo = {**echo, _IS_OF_HOST: 1}
+    yield flow(table, INVALID_ICMP, echo, to_link, cookie=mark)
     yield flow(direction.rules.acl, DEFAULT, {}, (), table, cookie=mark)
 
 

@@ -74,4 +74,7 @@ def test_a_new_denial_blocks_open_connections_through_a_forward(host, stack):
             assert connection.carries_reply(), connection
             assert connection.carries_request(), connection
         assert hold("friend", socket.SOCK_STREAM).carries_request()
+    for size in ("56", "2000"):
+        host.run("ip", "netns", "exec", "friend", "ping", "-c1", "-s", size, HOST)
+        host.run("ping", "-c1", "-s", size, "-I", HOST, "192.168.122.22")
     stack.cli("verify")
