@@ -146,6 +146,18 @@ def test_a_refused_table_for_linux_bridges_is_found_without_creating_one(monkeyp
     assert bridge_guard.find_refusal()
 
 
+def test_statements_that_nft_prints_as_text_can_be_read():
+    rules = "update @seen { ip saddr : 1 }; udp dport 7 jump { drop; }"
+    seen = "map seen { type ipv4_addr : mark; flags dynamic; }"
+    chain = f"chain through {{ type filter hook forward priority 0; {rules}; }}"
+    run("nft", f"table inet own {{ {seen}; {chain}; }}")
+    try:
+        assert find_dropping_chains("forward") == ([], [("inet", "own", "through")])
+        assert find_transit_chains().routed == ["inet own through"]
+    finally:
+        run("nft", "delete table inet own")
+
+
 def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
     copy.update()
     run("nft", "flush", "ruleset")

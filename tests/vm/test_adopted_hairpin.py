@@ -126,22 +126,35 @@ def test_the_hosts_rules_for_bridges_hold_for_adopted_vms(host, stack):
     def pings_host(guest):
         return guest.succeeds(f"ping -c1 -W{scaled(1):.0f} {HOST}")
 
+    def warns():
+        return "DNAT rules do not lead from one adopted VM in virbr0" in stack.cli("status")
+
     set_bridge_chain("input", f"ip saddr {OTHER} ip daddr {HOST} drop")
+    host.run("nft", "add rule ip own through udp dport 7 jump { drop; }")  # nft has no JSON for this chain.
     adopt(host)
     reaches(web, HOST)
     assert not pings_host(other)
     for hook, body in (
         ("input", "policy drop"),
+        ("input", f"ip saddr {OTHER} jump {{ drop; }}"),
         ("prerouting", f'iifname != "vnet9" ether saddr {MACS["other"]} meta l4proto icmp drop'),
     ):
         # A network filter of libvirt has such a rule for a VM that has stayed in its bridge.
         set_bridge_chain("prerouting", 'iifname "vnet*" drop')
         until(lambda: gets_page(other, f"{HOST}:8080"), "the DNAT rule works", scaled(20))
         assert pings_host(other)
+        assert not warns()
         set_bridge_chain(hook, body)
         until(lambda: not list_static_macs(host), "the daemon has noticed the rule", scaled(20))
         assert not pings_host(other)
+        until(warns, "status warns of the lost path")
     assert pings_host(web)
+    set_bridge_chain("forward", "policy accept")
+    until(lambda: list_static_macs(host), "the daemon has noticed that no rule is left", scaled(20))
+    set_bridge_chain("forward", f"ip saddr {OTHER} drop")
+    until(lambda: not list_static_macs(host), "the daemon has noticed the rule", scaled(20))
+    host.run("nft", "delete table ip own")
+    until(lambda: not warns(), "the warning ends with the DNAT rule", scaled(20))
 
 
 def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, stack):

@@ -87,11 +87,11 @@ def has_legacy_ebtables() -> bool:
 
 
 def has_bridge_rules(port: str) -> bool:
-    """Check whether a rule may apply to what a Linux bridge's port passes to the host. Raises ApplyError."""
+    """Check whether a rule may apply to the frames that arrive at a bridge's port. Raises ApplyError."""
     objects = list_ruleset("bridge")
     on_the_way = set[tuple[str, str]]()
     for chain in (entry["chain"] for entry in objects if "chain" in entry):
-        if chain.get("hook") in ("prerouting", "input"):
+        if chain.get("hook") in ("prerouting", "input", "forward"):
             if chain["policy"] == "drop":
                 return True
             on_the_way.add((chain["table"], chain["name"]))
@@ -154,6 +154,8 @@ def _find_drops(
                 drops.update(is_for_all and one for one in behind)
             elif statement.keys() & {"drop", "reject"} or _extension(statement, "target") == "REJECT":
                 drops.add(is_for_all)
+            elif re.search(r"\b(drop|reject)\b", statement.get("text", "")):  # An anonymous chain.
+                drops.add(False)
     return drops
 
 

@@ -65,7 +65,14 @@ def list_ruleset(only_family: str | None = None) -> list[dict[str, Any]]:
     for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
         if not name.startswith(TABLES) and only_family in (None, family):
             objects += _list({"table": {"family": family, "name": name}})
+    for rule in (entry["rule"] for entry in objects if "rule" in entry):
+        rule["expr"] = [_as_object(statement) for statement in rule.get("expr", ())]
     return objects
+
+
+def _as_object(statement: dict[str, Any] | str) -> dict[str, Any]:
+    """nft prints a statement as text if it has no JSON for it (stmt_print_json in src/json.c)."""
+    return {"text": statement} if isinstance(statement, str) else statement
 
 
 def _list(what: dict[str, Any]) -> list[dict[str, Any]]:

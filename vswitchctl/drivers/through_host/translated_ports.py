@@ -1,11 +1,12 @@
-"""List the ports that the host's firewall already forwards. The format is in libnftables-json(5)."""
+"""List what the host's firewall already forwards, and where to. The format is in libnftables-json(5)."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
 from subprocess import SubprocessError
 from typing import Any, NamedTuple
 
@@ -41,6 +42,18 @@ def list_translated_ports(
         for protocol in ("tcp", "udp"):
             for value in wanted.get(f"{protocol} dport", ()):
                 yield TranslatedPorts(protocol, _read_ports(value), chain)
+
+
+def list_translation_targets() -> list[Address]:
+    """Return the IPv4 addresses that the DNAT rules name as their targets, or none if that is unknown."""
+    try:
+        rules = [entry["rule"] for entry in list_ruleset() if "rule" in entry]
+        targets = re.findall(r"--to-destination (\S+)", "\n".join(list_iptables_rules()))
+    except (ApplyError, OSError, SubprocessError):
+        return []
+    for rule in rules:
+        targets += [json.dumps(statement["dnat"]) for statement in rule["expr"] if "dnat" in statement]
+    return [ip_address(text) for text in re.findall(r"\d+\.\d+\.\d+\.\d+", " ".join(targets))]
 
 
 def _list_nftables_rules() -> Iterator[tuple[Chain, _Conditions]]:

@@ -19,6 +19,8 @@ import math
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import closing, suppress
+from ipaddress import ip_interface
+from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import has_bridge_rules, has_legacy_ebtables
@@ -28,13 +30,15 @@ from vswitchctl.drivers.netlink import fdb, ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.nftables import read_generation
+from vswitchctl.drivers.through_host.translated_ports import list_translation_targets
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.links import link_id
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.resources import ObservedNetlink, Owner
 from vswitchctl.pipeline.fields import ETH_TYPE_IPV4
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.adopted import list_external_links
@@ -51,11 +55,20 @@ _ETH_TYPE: Final = 12
 
 
 class _Host(NamedTuple):
-    """The Linux bridge and the MAC address of the host, and the addresses of the NICs behind a link."""
+    """The Linux bridge and the addresses of the host, and the MAC addresses of the NICs behind a link."""
 
     bridge: str
     mac: str
+    addresses: tuple[str, ...]
     senders: frozenset[str]
+
+
+class _Firewall(NamedTuple):
+    """What is cheap to read of the firewall. `generation` changes with each rule of nftables."""
+
+    filters_bridges: bool = False
+    generation: bytes = b""
+    has_legacy_rules: bool = False
 
 
 class LinkFilter(HostSetting[str, _Host]):
@@ -64,8 +77,8 @@ class LinkFilter(HostSetting[str, _Host]):
     name = "the filters on the links of adopted networks"
 
     def __init__(self) -> None:
-        self._firewall: bytes | None = None
-        """The result of `_read_firewall` when the filters were set, or None if there are no links."""
+        self._firewall: _Firewall | None = None
+        """The state of the firewall when the filters were set, or None if there are no links."""
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[_Host]]:
         wanted: dict[str, Wanted[_Host]] = {}
@@ -80,13 +93,9 @@ class LinkFilter(HostSetting[str, _Host]):
         problems = {}
         with closing(Channel(0)) as channel:
             for device, host in difference.items():
-                if host is None:
-                    continue
-                error = _set_filter(channel, device, host, _may_hand_over(device, firewall))
-                if error is not None:
-                    problems[device] = Problem(
-                        "failed", f"cannot set up the ingress filter of {device}: {error}"
-                    )
+                problem = None if host is None else _set_link(channel, device, host, firewall)
+                if problem is not None:
+                    problems[device] = problem
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
@@ -101,25 +110,43 @@ class LinkFilter(HostSetting[str, _Host]):
         return self.poll()
 
 
-def _read_firewall() -> bytes:
-    """Return the generation of the host's rules, or nothing if no filter may take packets in any case."""
-    if filters_bridges(4) and not has_legacy_ebtables():
-        with suppress(OSError):  # The kernel has no nftables.
-            return read_generation()
-    return b""
+def _read_firewall() -> _Firewall:
+    if not filters_bridges(4):
+        return _Firewall()
+    generation = b""
+    with suppress(OSError):  # The kernel has no nftables.
+        generation = read_generation()
+    return _Firewall(filters_bridges=True, generation=generation, has_legacy_rules=has_legacy_ebtables())
 
 
-def _may_hand_over(device: str, firewall: bytes) -> bool:
+def _would_skip_rules(device: str, firewall: _Firewall) -> bool:
     try:
-        return bool(firewall) and not _has_bridge_rules(device, firewall)
+        return firewall.has_legacy_rules or _has_bridge_rules(device, firewall)
     except ApplyError:
-        return False  # Rules that nft cannot list must hold too.
+        return True  # Rules that nft cannot list must hold too.
 
 
 @function_cache(maxsize=64)
-def _has_bridge_rules(device: str, generation: bytes) -> bool:
-    """Run nft only once for each generation of the rules, because each VM's start sets the filter."""
+def _has_bridge_rules(device: str, firewall: _Firewall) -> bool:
+    """Run nft only once for each state of the firewall, because each VM's start sets the filter."""
     return has_bridge_rules(device)
+
+
+@function_cache(maxsize=64)
+def _translates_into(addresses: tuple[str, ...], firewall: _Firewall) -> bool:
+    """Check whether a DNAT rule leads into the subnet of one of the host's addresses."""
+    subnets = [ip_interface(address).network for address in addresses]
+    return any(target in subnet for target, subnet in product(list_translation_targets(), subnets))
+
+
+def _describe_lost_path(bridge: str) -> Problem:
+    return warning(
+        "adopted DNAT",
+        f"the host's DNAT rules do not lead from one adopted VM in {bridge} to another, because br_netfilter "
+        "is on and the host has rules for bridges",
+        "if the VMs need that path, replace the DNAT rules with port forwards, or the others with ACLs",
+        concerning("bridge", bridge),
+    )
 
 
 def _list_links(
@@ -141,7 +168,7 @@ def _list_links(
         senders = frozenset(sorted(macs)[:MAX_SENDERS])
         for end in (pair.a, pair.b):
             if end.master == facts.bridge:
-                yield end.name, Wanted(_Host(facts.bridge, facts.mac, senders), pair.owner)
+                yield end.name, Wanted(_Host(facts.bridge, facts.mac, facts.addresses, senders), pair.owner)
 
 
 def _list_macs(topology: Topology, network: str, bridge: str, present: Set[Owner]) -> Iterator[str]:
@@ -154,7 +181,17 @@ def _list_macs(topology: Topology, network: str, bridge: str, present: Set[Owner
                 yield topology.endpoint_mac(end)
 
 
-def _set_filter(channel: Channel, device: str, host: _Host, hands_over: bool) -> OSError | None:
+def _set_link(channel: Channel, device: str, host: _Host, firewall: _Firewall) -> Problem | None:
+    is_barred = firewall.filters_bridges and _would_skip_rules(device, firewall)
+    error = _set_filter(channel, device, host, hands_over=firewall.filters_bridges and not is_barred)
+    if error is not None:
+        return Problem("failed", f"cannot set up the ingress filter of {device}: {error}")
+    if is_barred and _translates_into(host.addresses, firewall):
+        return _describe_lost_path(host.bridge)
+    return None
+
+
+def _set_filter(channel: Channel, device: str, host: _Host, *, hands_over: bool) -> OSError | None:
     try:
         index = socket.if_nametoindex(device)
         bridge = socket.if_nametoindex(host.bridge)
