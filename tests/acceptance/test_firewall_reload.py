@@ -51,7 +51,9 @@ def test_reloads_end_no_connection_of_the_service(provider, hosts):
         host.upload(previous_package(), "/var/tmp/previous.deb")
         host.run("apt install -y --allow-downgrades /var/tmp/previous.deb")
         host.wait_for_service()
-        assert count_holders(host) == 0
+        until(lambda: count_holders(host) == 1, "the previous release has one holder too")
+        host.run("systemctl reload nftables")
+        check()
         host.install_package(package)
         until(lambda: count_holders(host) == 1, "the table is held again")
     host.run("apt purge -y vswitchctl")
