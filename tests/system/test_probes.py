@@ -44,7 +44,7 @@ def rerouted(namespace: str, peer: str, way: str):
 
 def assert_verdict(result, outcome, guest, *words):
     assert (result["outcome"], result["guest"]) == (outcome, guest), result
-    assert all(word in result["sentence"] for word in words), result
+    assert all(word in result["sentence"] for word in words), result["sentence"]
     until(lambda: not half_open("db"), "no half-open connection is left", scaled(0.5))
 
 
@@ -113,7 +113,8 @@ def test_the_routes_of_either_guest(site, guest, peer, way, outcome, words):
 
 def test_a_guest_that_asks_for_an_absent_neighbour_is_not_blamed_only_for_its_gateway(site):
     with firewall("db", "tcp dport 80 drop"), ThreadPoolExecutor() as threads:
-        threads.submit(inside, "ping", f"-w{scaled(6):.0f}", "10.2.0.99", namespace="db", check=False)
+        # With a deadline, ping would end at the first error, and so after three requests.
+        threads.submit(inside, "ping", f"-c{scaled(6):.0f}", "-W1", "10.2.0.99", namespace="db", check=False)
         assert_verdict(probed(site, "web", "db", 80), "silent", "db:eth0", "drops port 80", "10.2.0.99")
 
 
