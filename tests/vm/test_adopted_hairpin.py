@@ -188,7 +188,7 @@ def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, 
 
 def list_static_macs(host):
     entries = host.run("bridge", "fdb", "show", "br", "virbr0").splitlines()
-    return {entry.split()[0] for entry in entries if "static" in entry}
+    return {entry.split()[0] for entry in entries if "static" in entry and " vlan " not in entry}
 
 
 def count_flooded_segments(host, guest, port):

@@ -201,7 +201,9 @@ def _set_filter(channel: Channel, device: str, host: _Host, *, hands_over: bool)
     static = fdb.read_static_macs(channel, index)
     # An entry comes before the filter takes its sender's packets, and goes afterwards.
     requests = [ingress_filter.add_qdisc(index), message.set_link("", index=index, mac=host.mac)]
-    requests += [fdb.add_static_mac(index, mac) for mac in senders - static]
+    # Linux also makes an entry for each VLAN of the port (br_fdb_add in net/bridge/br_fdb.c). Only one of
+    # them follows a VM into the Linux bridge, so the others do not show that none is missing.
+    requests += [fdb.add_static_mac(index, mac) for mac in senders]
     requests.append(ingress_filter.set_hand_over(index, _match_ipv4(senders, host.mac), bridge))
     _, *errors = channel.run(requests)  # The qdisc usually exists.
     for error in channel.run([fdb.delete_static_mac(index, mac) for mac in static - senders]):
