@@ -64,7 +64,7 @@ class _Host(NamedTuple):
 
 
 class _Firewall(NamedTuple):
-    """What is cheap to read of the firewall. `generation` changes with each rule of nftables."""
+    """The facts about the firewall that need no run of nft. `generation` changes with any rule."""
 
     filters_bridges: bool = False
     generation: bytes = b""
@@ -235,8 +235,9 @@ def _match_ipv4(senders: Iterable[str], receiver: str) -> bytes:
 def _match_sender(mac: str) -> list[bpf.Line]:
     """Return the test for one sender.
 
-    The register A must hold the last four octets of the source, and holds them again afterwards. The test has
-    its own return, because a conditional jump can skip at most 255 instructions.
+    The caller must load the last four octets of the source address into BPF's accumulator. If the sender
+    differs, they are there again for the next test. Each test has its own return, because a conditional jump
+    can skip at most 255 instructions.
     """
     octets = message.mac_bytes(mac)
     return [
