@@ -55,7 +55,7 @@ class ProbeService:
         again = None if attempts[0].near.answer else self._trace(request, faults)
         if again and not find_obstacle(again):
             traced = again
-            attempts.append(self._attempt(make_plan(traced)))
+            attempts.append(self._attempt(make_plan(traced)).following(attempts[0]))
         last = attempts[-1]
         result = _add_health(self._conclude(request, attempts, faults), last, faults)
         return traced.view, result.model_copy(update={"observations": tuple(map(describe_attempt, attempts))})

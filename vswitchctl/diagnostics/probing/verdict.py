@@ -22,6 +22,21 @@ class Attempt(NamedTuple):
     def is_unresolved(self) -> bool:
         return not self.plan.near.next_mac and self.plan.near.next_hop not in self.near.resolved
 
+    def following(self, earlier: Attempt) -> Attempt:
+        """Add the far end's questions for a possible wrong gateway from an earlier attempt.
+
+        Linux asks for 3 seconds (mcast_solicit in arp(7)), and then avoids a silent IPv6 gateway for a minute
+        (router_probe_interval in ip-sysctl.rst).
+        """
+        side = self.plan.far
+        if side is None or side != earlier.plan.far:
+            return self
+        unanswered = set(earlier.far.open_questions) - {side.peer, side.next_hop}
+        questions = (one for one in earlier.far.sightings if one.kind == "question")
+        carried = tuple(question for question in questions if question.destination in unanswered)
+        sightings = self.far.sightings + carried
+        return self._replace(far=self.far.model_copy(update={"sightings": sightings}))
+
 
 def describe_attempt(attempt: Attempt) -> str:
     plan, near, far = attempt
