@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import socket
 import time
 from contextlib import suppress
@@ -15,6 +17,7 @@ from tests.support.installed.sockets import accept, assert_echoes, listen, open_
 from tests.support.vms.adoption import GATEWAY, HOST, fetch, reaches, start_default
 from tests.support.vms.hypervisor import Nic
 from tests.support.waiting import until
+from vswitchctl.drivers.processes.pidfile import wait_exit
 from vswitchctl.pipeline.tables import HOST_REPLIES
 from vswitchctl.runtime.time_scale import scaled
 
@@ -155,6 +158,36 @@ def test_the_hosts_rules_for_bridges_hold_for_adopted_vms(host, stack):
     until(lambda: not list_static_macs(host), "the daemon has noticed the rule", scaled(20))
     host.run("nft", "delete table ip own")
     until(lambda: not warns(), "the warning ends with the DNAT rule", scaled(20))
+
+
+def test_rules_for_ports_and_rules_of_a_time_without_the_daemon_hold(host, stack, datapath):
+    start_default(host, DEFAULT)
+    set_br_netfilter(host, 1)
+    add_namespaces(host, adopt(host), {"other": OTHER})
+
+    def pings_host():
+        return host.succeeds("ip", "netns", "exec", "other", "ping", "-c1", f"-W{scaled(1):.0f}", HOST)
+
+    def assert_is_handed_over():
+        until(lambda: list_static_macs(host), "the filter takes the packets", scaled(20))
+        until(pings_host, "the host replies")
+
+    assert_is_handed_over()
+    pid = stack.daemon_pid()
+    os.kill(pid, signal.SIGTERM)
+    assert wait_exit(pid, scaled(20))
+    until(pings_host, "the host replies without the daemon")
+    host.run("nft", "table bridge own { chain own { type filter hook input priority 0; policy drop; }; }")
+    assert not pings_host()
+    host.run("nft", "delete table bridge own")
+    stack.cli("up")
+    assert_is_handed_over()
+    if datapath == "netdev":  # User Mode Linux has no iptables.
+        rule = ["INPUT", "-p", "icmp", "-m", "physdev", "--physdev-is-in", "-j", "DROP"]
+        host.run("iptables", "-I", *rule)
+        until(lambda: not pings_host(), "the rule holds", scaled(20))
+        host.run("iptables", "-D", *rule)
+        assert_is_handed_over()
 
 
 def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, stack):

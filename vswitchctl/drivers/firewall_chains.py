@@ -6,7 +6,7 @@ import json
 import re
 import subprocess
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -34,6 +34,10 @@ class Chain(NamedTuple):
 
     def __str__(self) -> str:
         return " ".join(self)
+
+
+_Rules = dict[Chain, list[list[dict[str, Any]]]]
+"""The statements of each rule of each chain."""
 
 
 class DroppingChains(NamedTuple):
@@ -64,21 +68,30 @@ def find_dropping_chains(*hooks: str, families: Collection[str] = VERSIONS_OF_FA
         objects = list_ruleset()
     except ApplyError:  # nft is missing, or the caller is not root.
         return found
-    rules = defaultdict[Chain, list[list[dict[str, Any]]]](list)
-    for rule in (entry["rule"] for entry in objects if "rule" in entry):
-        rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
-    for base in (entry["chain"] for entry in objects if "chain" in entry):
-        chain = Chain(base["family"], base["table"], base["name"])
-        if base.get("hook") not in hooks or chain.family not in families:
-            continue
-        if chain.table == "firewalld":
+    rules = _group_rules(objects)
+    for chain, policy in _list_base_chains(objects, hooks):
+        if chain.family not in families or chain.table == "firewalld":
             continue
         drops = _find_drops(chain, rules, {})
-        if base.get("policy") == "drop" or True in drops:
+        if policy == "drop" or True in drops:
             found.by_default.append(chain)
         elif drops:
             found.selectively.append(chain)
     return found
+
+
+def _group_rules(objects: list[dict[str, Any]]) -> _Rules:
+    rules: _Rules = defaultdict(list)
+    for rule in (entry["rule"] for entry in objects if "rule" in entry):
+        rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
+    return rules
+
+
+def _list_base_chains(objects: list[dict[str, Any]], hooks: Collection[str]) -> Iterator[tuple[Chain, str]]:
+    """Yield each chain of the hooks with its policy."""
+    for base in (entry["chain"] for entry in objects if "chain" in entry):
+        if base.get("hook") in hooks:
+            yield Chain(base["family"], base["table"], base["name"]), base.get("policy", "accept")
 
 
 def has_legacy_ebtables() -> bool:
@@ -89,17 +102,27 @@ def has_legacy_ebtables() -> bool:
 def has_bridge_rules(port: str) -> bool:
     """Check whether a rule may apply to the frames that arrive at a bridge's port. Raises ApplyError."""
     objects = list_ruleset("bridge")
-    on_the_way = set[tuple[str, str]]()
-    for chain in (entry["chain"] for entry in objects if "chain" in entry):
-        if chain.get("hook") in ("prerouting", "input", "forward"):
-            if chain["policy"] == "drop":
-                return True
-            on_the_way.add((chain["table"], chain["name"]))
-    for rule in (entry["rule"] for entry in objects if _is_foreign_rule(entry)):
-        is_for_others = any(_excludes_port(statement, port) for statement in rule["expr"])
-        if (rule["table"], rule["chain"]) in on_the_way and not is_for_others:
+    rules = _group_rules(objects)
+    for chain, policy in _list_base_chains(objects, ("prerouting", "input", "forward")):
+        if policy == "drop":
             return True
-    return False
+        for statements in rules[chain]:
+            if not any(_excludes_port(statement, port) for statement in statements):
+                return True
+    try:
+        return any(_filters_by_port(line, port) for line in list_iptables_rules())
+    except (OSError, subprocess.SubprocessError) as error:
+        raise ApplyError(f"iptables-save failed: {error}") from error
+
+
+def _filters_by_port(line: str, port: str) -> bool:
+    """Check whether a rule with `physdev` (iptables-extensions(8)) may keep a port's packets out."""
+    if " -m physdev " not in line:
+        return False
+    if line.endswith(" -j ACCEPT") and " ! " not in line:
+        return False
+    names = re.findall(r"(?<!!) --physdev-(?:in|out) (\S+)", line)
+    return all(fnmatchcase(port, name.replace("+", "*")) for name in names)
 
 
 def _excludes_port(statement: dict[str, Any], port: str) -> bool:
@@ -115,7 +138,7 @@ def find_obstacles(device: str) -> list[str]:
     """Name the chains that drop forwarded IPv4 packets by default, unless a rule mentions the device."""
     try:
         of_iptables = list_iptables_rules()
-        rules = json.dumps([entry for entry in list_ruleset() if _is_foreign_rule(entry)])
+        rules = json.dumps([entry for entry in list_ruleset() if "rule" in entry])
     except (ApplyError, OSError, subprocess.SubprocessError):
         return []  # The health check reports what the firewall drops.
     chains = {chain for chain in find_dropping_chains("forward").by_default if chain.family != "ip6"}
@@ -126,10 +149,6 @@ def find_obstacles(device: str) -> list[str]:
     return [] if is_mentioned else sorted(map(str, chains))
 
 
-def _is_foreign_rule(entry: dict[str, Any]) -> bool:
-    return "rule" in entry and not entry["rule"]["table"].startswith("vswitchctl")
-
-
 def list_iptables_rules() -> list[str]:
     """Return the lines of iptables-save, or none if that program is not installed."""
     program = locate_program("iptables-save")
@@ -138,9 +157,7 @@ def list_iptables_rules() -> list[str]:
     return subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines()
 
 
-def _find_drops(
-    chain: Chain, rules: dict[Chain, list[list[dict[str, Any]]]], known: dict[Chain, set[bool]]
-) -> set[bool]:
+def _find_drops(chain: Chain, rules: _Rules, known: dict[Chain, set[bool]]) -> set[bool]:
     """Return for the rules that drop, in a chain and behind its jumps, whether they have no condition."""
     if chain in known:
         return known[chain]

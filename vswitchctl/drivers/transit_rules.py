@@ -57,7 +57,7 @@ def _nftables_chains() -> Iterator[Chain]:
         chain = Chain(base["family"], base["table"], base["name"])
         # libvirt has no chain before the routing, where people add their port forwards.
         is_libvirts = chain.table.startswith("libvirt") and base.get("hook") != "prerouting"
-        if "hook" not in base or is_libvirts or chain.table.startswith("vswitchctl"):
+        if "hook" not in base or is_libvirts:
             continue
         if base["hook"] in _LOCAL_HOOKS and chain.family not in _LINK_FAMILIES:
             continue

@@ -56,14 +56,14 @@ def has_fib() -> bool:
 
 
 def list_ruleset(only_family: str | None = None) -> list[dict[str, Any]]:
-    """Return the objects of all other tables, without the elements of sets. Raises ApplyError.
+    """Return the objects of other programs' tables, without the elements of sets. Raises ApplyError.
 
     nft 1.0.6 can garble its JSON from a table with a flag onwards, so the held copy must never be listed.
     """
     chains = [entry["chain"] for entry in _list({"chains": {}}) if "chain" in entry]
     objects = []
     for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
-        if not name.startswith(TABLES) and only_family in (None, family):
+        if not name.startswith("vswitchctl") and only_family in (None, family):
             objects += _list({"table": {"family": family, "name": name}})
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
         rule["expr"] = [_as_object(statement) for statement in rule.get("expr", ())]

@@ -9,7 +9,8 @@ The bridge cannot learn from those packets, and would flood the host's replies o
 aged out (br_dev_xmit in net/bridge/br_device.c). The filter therefore takes only the packets of the NICs for
 which the link has a static forwarding entry.
 
-Those packets would also skip the host's rules for bridges, so the filter takes none while there are any.
+Those packets would also skip the host's rules for bridges, so the filter takes none while there are any, or
+while no daemon would notice a new one.
 """
 
 from __future__ import annotations
@@ -108,6 +109,13 @@ class LinkFilter(HostSetting[str, _Host]):
 
     def peek(self) -> float:
         return self.poll()
+
+    def leave(self, inputs: SettingInputs) -> None:
+        with closing(Channel(0)) as channel:
+            for device, wanted in self.desired(inputs).items():
+                error = _set_filter(channel, device, wanted.value, hands_over=False)
+                if error is not None:
+                    raise error
 
 
 def _read_firewall() -> _Firewall:
