@@ -52,6 +52,13 @@ def test_an_isolated_network_loses_its_way_out_with_the_router():
     assert {loss.addresses for loss in stale_settings(change)} == {("192.168.122.1",)}
 
 
+def test_a_forward_to_an_address_is_told_to_name_the_vm():
+    with pytest.raises(InvalidTopology) as refusal:
+        with_web(FORWARDING.replace("default/web:80", "192.168.122.10:80"))
+    (finding,) = refusal.value.findings
+    assert "must be an endpoint name" in finding.message
+
+
 def test_a_forward_has_replies():
     paths = find_nat_paths(Expectations(with_web(FORWARDING).topology))
     assert [(path.service, path.has_reply) for path in paths] == [("tcp 8080", True)]
