@@ -44,6 +44,13 @@ ip link add stays up type veth peer name bystander; ip link set bystander up; ip
 nft 'table bridge bystander { counter seen {}; chain out { type filter hook output priority 0
     oifname stays meta l4proto tcp counter name seen; }; }'
 """
+STAYER = f"""
+ip netns add web; ip link add stays up type veth peer name eth0 netns web; ip link set stays master virbr0
+ip -n web address add {WEB}/24 dev eth0; ip -n web link set eth0 up; ip -n web route add default via {GATEWAY}
+nft 'table ip own {{ map ends {{ type inet_service : ipv4_addr . inet_service
+    elements = {{ 8080 : {WEB} . 80 }}; }}
+    chain in {{ type nat hook prerouting priority -100; dnat ip addr . port to udp dport map @ends; }}; }}'
+"""
 
 
 def start_guests(host):
@@ -188,6 +195,42 @@ def test_rules_for_ports_and_rules_of_a_time_without_the_daemon_hold(host, stack
         until(lambda: not pings_host(), "the rule holds", scaled(20))
         host.run("iptables", "-D", *rule)
         assert_is_handed_over()
+
+
+@pytest.mark.userspace_only
+def test_a_dnat_rule_leads_past_no_filter_of_a_machine_that_has_stayed(host, stack):
+    start_default(host, DEFAULT)
+    set_br_netfilter(host, 1)
+    host.run("sh", "-ec", STAYER)
+    add_namespaces(host, adopt(host), {"other": OTHER})
+
+    def arrives():
+        with open_udp(host, "web") as server, open_udp(host, "other") as client, suppress(TimeoutError):
+            server.bind(("", 80))
+            client.sendto(b"log", (HOST, 8080))
+            return server.recv(10) == b"log"
+        return False
+
+    def warns():
+        return "DNAT rules do not lead from one adopted VM in virbr0" in stack.cli("status")
+
+    for program, rule in (
+        ("iptables", "FORWARD -m physdev --physdev-out stays --physdev-is-bridged -p udp -j DROP"),
+        ("ebtables -t nat", f"POSTROUTING -o stays -p IPv4 --ip-proto udp -s ! {read_mac(host)} -j DROP"),
+    ):
+        until(lambda: list_static_macs(host) and arrives(), "the DNAT rule works", scaled(30))
+        host.run("sh", "-c", f"{program} -I {rule}")
+        until(lambda: not arrives(), f"the rule of {program} holds", scaled(20))
+        until(warns, "status warns although the target is in a map")
+        host.run("sh", "-c", f"{program} -D {rule}")
+    host.run("iptables", "-I", "INPUT", "-m", "physdev", "--physdev-is-in", "-j", "ACCEPT")
+    until(lambda: warns() and not list_static_macs(host), "the filter yields to that rule", scaled(20))
+    host.run("nft", f"flush chain ip own in; add rule ip own in iifname eth9 udp dport 80 dnat to {WEB}")
+    until(lambda: not warns(), "a rule for another device is no reason to warn", scaled(20))
+
+
+def read_mac(host):
+    return host.run("cat", "/sys/class/net/virbr0/address").strip()
 
 
 def test_adoption_keeps_the_connections_that_are_open_through_a_dnat_rule(host, stack):

@@ -103,7 +103,7 @@ def has_bridge_rules(port: str) -> bool:
     """Check whether a rule may apply to the frames that arrive at a bridge's port. Raises ApplyError."""
     objects = list_ruleset("bridge")
     rules = _group_rules(objects)
-    for chain, policy in _list_base_chains(objects, ("prerouting", "input", "forward")):
+    for chain, policy in _list_base_chains(objects, ("prerouting", "input", "forward", "postrouting")):
         if policy == "drop":
             return True
         for statements in rules[chain]:
@@ -116,13 +116,14 @@ def has_bridge_rules(port: str) -> bool:
 
 
 def _filters_by_port(line: str, port: str) -> bool:
-    """Check whether a rule with `physdev` (iptables-extensions(8)) may keep a port's packets out."""
-    if " -m physdev " not in line:
+    """Check whether a rule with `physdev` (iptables-extensions(8)) may judge the packets from a port.
+
+    Many hosts accept whatever is bridged. Their other rules decide on a packet that is routed instead.
+    """
+    if " -m physdev " not in line or line.endswith(" -m physdev --physdev-is-bridged -j ACCEPT"):
         return False
-    if line.endswith(" -j ACCEPT") and " ! " not in line:
-        return False
-    names = re.findall(r"(?<!!) --physdev-(?:in|out) (\S+)", line)
-    return all(fnmatchcase(port, name.replace("+", "*")) for name in names)
+    named = re.search(r"(?<!!) --physdev-in (\S+)", line)
+    return named is None or fnmatchcase(port, named[1].replace("+", "*"))
 
 
 def _excludes_port(statement: dict[str, Any], port: str) -> bool:

@@ -13,13 +13,17 @@ from vswitchctl.drivers import firewall_chains
         ("-m physdev --physdev-out li+ --physdev-is-bridged -j REJECT", True),
         ("-m physdev ! --physdev-in vnet3 -j DROP", True),
         ("-m physdev ! --physdev-is-in -j ACCEPT", True),
+        ("-m physdev --physdev-is-in -j ACCEPT", True),
+        ("-m physdev ! --physdev-is-bridged -j ACCEPT", True),
         ("-m physdev --physdev-is-bridged -j ACCEPT", False),
         ("-m physdev --physdev-in vnet3 -g FI-vnet3", False),
-        ("-m physdev --physdev-out vnet+ --physdev-is-bridged -g FO-vnet3", False),
+        ("-m physdev --physdev-out vnet+ --physdev-is-bridged -g FO-vnet3", True),
         ("-i virbr0 -j DROP", False),
     ],
 )
-def test_a_physdev_rule_counts_unless_it_only_accepts_or_names_another_port(monkeypatch, rule, is_skipped):
+def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(
+    monkeypatch, rule, is_skipped
+):
     monkeypatch.setattr(firewall_chains, "list_ruleset", lambda _: [])
     monkeypatch.setattr(firewall_chains, "list_iptables_rules", lambda: ["*filter", f"-A FORWARD {rule}"])
     assert firewall_chains.has_bridge_rules("link0") == is_skipped

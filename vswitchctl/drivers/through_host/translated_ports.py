@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
-from ipaddress import ip_address, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from subprocess import SubprocessError
 from typing import Any, NamedTuple
 
@@ -25,18 +25,18 @@ class TranslatedPorts(NamedTuple):
     chain: Chain
 
 
+class _Rule(NamedTuple):
+    chain: Chain
+    wanted: _Conditions
+    target: str
+    """The text that has the new destination, or '' if the rule leads to the host itself."""
+
+
 def list_translated_ports(
     addresses: Collection[Address], devices: Collection[str]
 ) -> Iterator[TranslatedPorts]:
     """Yield the ports whose destination a foreign rule changes, if they arrive at an address by a device."""
-    try:
-        rules = [*_list_nftables_rules(), *_list_iptables_rules()]
-    except (ApplyError, OSError, SubprocessError):  # An unreadable firewall must not block every forward.
-        return
-    for chain, wanted in rules:
-        names = wanted.get("iifname") or wanted.get("iif") or ["*"]
-        if not any(fnmatchcase(device, str(name)) for device in devices for name in names):
-            continue
+    for chain, wanted, _ in _list_rules(devices):
         if not any(_has(value, addresses) for value in wanted.get("ip daddr", ["0.0.0.0/0"])):
             continue
         for protocol in ("tcp", "udp"):
@@ -44,19 +44,28 @@ def list_translated_ports(
                 yield TranslatedPorts(protocol, _read_ports(value), chain)
 
 
-def list_translation_targets() -> list[Address]:
-    """Return the IPv4 addresses that the DNAT rules name as their targets, or none if that is unknown."""
+def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
+    """Check whether a DNAT rule may lead from a device into a subnet. A named map begins with '@'."""
+    for rule in _list_rules([device]):
+        targets = re.findall(r"\d+\.\d+\.\d+\.\d+", rule.target)
+        if "@" in rule.target or any(ip_address(target) in subnet for target in targets):
+            return True
+    return False
+
+
+def _list_rules(devices: Collection[str]) -> Iterator[_Rule]:
+    """Yield the rules that change the destination of packets from one of the devices."""
     try:
-        rules = [entry["rule"] for entry in list_ruleset() if "rule" in entry]
-        targets = re.findall(r"--to-destination (\S+)", "\n".join(list_iptables_rules()))
-    except (ApplyError, OSError, SubprocessError):
-        return []
+        rules = [*_list_nftables_rules(), *_list_iptables_rules()]
+    except (ApplyError, OSError, SubprocessError):  # An unreadable firewall must not block every forward.
+        return
     for rule in rules:
-        targets += [json.dumps(statement["dnat"]) for statement in rule["expr"] if "dnat" in statement]
-    return [ip_address(text) for text in re.findall(r"\d+\.\d+\.\d+\.\d+", " ".join(targets))]
+        names = rule.wanted.get("iifname") or rule.wanted.get("iif") or ["*"]
+        if any(fnmatchcase(device, str(name)) for device in devices for name in names):
+            yield rule
 
 
-def _list_nftables_rules() -> Iterator[tuple[Chain, _Conditions]]:
+def _list_nftables_rules() -> Iterator[_Rule]:
     objects = list_ruleset()
     chains = [entry["chain"] for entry in objects if "chain" in entry]
     outgoing = {
@@ -64,15 +73,18 @@ def _list_nftables_rules() -> Iterator[tuple[Chain, _Conditions]]:
     }
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
         chain = Chain(rule["family"], rule["table"], rule["chain"])
-        translates = any(statement.keys() & {"dnat", "redirect"} for statement in rule["expr"])
-        if translates and chain not in outgoing and chain.family != "ip6":
-            yield chain, _read_conditions(rule["expr"])
+        if chain in outgoing or chain.family == "ip6":
+            continue
+        for statement in rule["expr"]:
+            if statement.keys() & {"dnat", "redirect"}:
+                target = json.dumps(statement["dnat"]) if "dnat" in statement else ""
+                yield _Rule(chain, _read_conditions(rule["expr"]), target)
 
 
-def _list_iptables_rules() -> Iterator[tuple[Chain, _Conditions]]:
+def _list_iptables_rules() -> Iterator[_Rule]:
     """Read these from iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
     for line in list_iptables_rules():
-        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|[Adijp])s? (\S+)", line))
+        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[Adijp])s? (\S+)", line))
         if options.get("j") in ("DNAT", "REDIRECT") and options["A"] != "OUTPUT":
             spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
             ports = [{"range": (int(first), int(last or first))} for first, last in spans]
@@ -81,7 +93,7 @@ def _list_iptables_rules() -> Iterator[tuple[Chain, _Conditions]]:
                 "ip daddr": [options.get("d", "0.0.0.0/0")],
                 f"{options.get('p')} dport": ports,
             }
-            yield Chain("ip", "nat", options["A"]), conditions
+            yield _Rule(Chain("ip", "nat", options["A"]), conditions, options.get("-to-destination", ""))
 
 
 def _read_conditions(statements: list[dict[str, Any]]) -> _Conditions:

@@ -21,7 +21,6 @@ import socket
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import closing, suppress
 from ipaddress import ip_interface
-from itertools import product
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import has_bridge_rules, has_legacy_ebtables
@@ -31,7 +30,7 @@ from vswitchctl.drivers.netlink import fdb, ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.nftables import read_generation
-from vswitchctl.drivers.through_host.translated_ports import list_translation_targets
+from vswitchctl.drivers.through_host.translated_ports import translates_into
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.links import link_id
@@ -141,10 +140,9 @@ def _has_bridge_rules(device: str, firewall: _Firewall) -> bool:
 
 
 @function_cache(maxsize=64)
-def _translates_into(addresses: tuple[str, ...], firewall: _Firewall) -> bool:
-    """Check whether a DNAT rule leads into the subnet of one of the host's addresses."""
-    subnets = [ip_interface(address).network for address in addresses]
-    return any(target in subnet for target, subnet in product(list_translation_targets(), subnets))
+def _translates_back(bridge: str, addresses: tuple[str, ...], firewall: _Firewall) -> bool:
+    """Check whether a DNAT rule leads from a bridge into the subnet of one of its addresses."""
+    return any(translates_into(ip_interface(address).network, bridge) for address in addresses)
 
 
 def _describe_lost_path(bridge: str) -> Problem:
@@ -194,7 +192,7 @@ def _set_link(channel: Channel, device: str, host: _Host, firewall: _Firewall) -
     error = _set_filter(channel, device, host, hands_over=firewall.filters_bridges and not is_barred)
     if error is not None:
         return Problem("failed", f"cannot set up the ingress filter of {device}: {error}")
-    if is_barred and _translates_into(host.addresses, firewall):
+    if is_barred and _translates_back(host.bridge, host.addresses, firewall):
         return _describe_lost_path(host.bridge)
     return None
 
