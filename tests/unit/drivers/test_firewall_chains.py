@@ -21,9 +21,7 @@ from vswitchctl.drivers import firewall_chains
         ("-i virbr0 -j DROP", False),
     ],
 )
-def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(
-    monkeypatch, rule, is_skipped
-):
+def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(monkeypatch, rule, is_skipped):
     monkeypatch.setattr(firewall_chains, "list_ruleset", lambda _: [])
     monkeypatch.setattr(firewall_chains, "list_iptables_rules", lambda: ["*filter", f"-A FORWARD {rule}"])
     assert firewall_chains.has_bridge_rules("link0") == is_skipped
