@@ -45,6 +45,8 @@ class Pings:
     def __init__(self, lab: Lab, directory: Path, pings: dict[str, tuple[str, str]]) -> None:
         self._lab, self._directory = lab, directory
         self._drops = [QdiscDrops(partial(lab.run, host)) for host in pings]
+        self._namespaces = {host: name for host, (name, _) in pings.items()}
+        self._earlier_missing = {host: self._count_missing(host) for host in pings}
         self._processes = {
             host: lab.process(
                 host, "sh", "-c", f"exec ip netns exec {name} {PING} {address} >{directory / host}"
@@ -56,6 +58,16 @@ class Pings:
         """Return the sequence numbers of the echo replies that the host's ping has received."""
         return set(map(int, re.findall(r"bytes from \S+ seq=(\d+) ", (self._directory / host).read_text())))
 
+    def _count_missing(self, host: str) -> int:
+        """Return how many more echo requests have left the host's namespace than replies have reached it."""
+        command = ("ip", "netns", "exec", self._namespaces[host], "nstat", "-asz", "--json", "Icmp*Echo*")
+        counters = json.loads(self._lab.run(host, *command))["kernel"]
+        return counters["IcmpOutEchos"] - counters["IcmpInEchoReps"]
+
+    def _has_every_reply(self, host: str) -> bool:
+        """Check that at most the socket of ping has dropped replies, of which it holds about 20."""
+        return self._count_missing(host) == self._earlier_missing[host] + (0 not in self._answered(host))
+
     def assert_none_was_lost(self) -> None:
         """Look for a gap in the sequence numbers, as the summary of ping counts pending requests as lost."""
         last = {host: max(self._answered(host)) + 100 for host in self._processes}
@@ -66,9 +78,11 @@ class Pings:
             self._lab.run(host, "pkill", "-INT", "-x", "busybox")
             ping.communicate(timeout=30)
             assert last[host] > 600
-        lost = [
-            (host, number) for host in last for number in set(range(1, last[host])) - self._answered(host)
-        ]
+        lost = []
+        for host, end in last.items():
+            gaps = set(range(1, end)) - self._answered(host)
+            if gaps and not self._has_every_reply(host):
+                lost += [(host, number) for number in gaps]
         excused = sum(host_drops.count() for host_drops in self._drops)
         assert len(lost) <= excused, f"only the attachment of a qdisc may lose a ping: {lost}"
 
