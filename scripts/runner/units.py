@@ -24,7 +24,7 @@ QUICK_FOLDERS: Final = ("unit", "golden", "compat")
 """A test without a tier marker is `quick` in these folders and their subfolders, and `full` elsewhere."""
 
 WAITING_FOLDERS: Final = ("system", "multihost", "faults", "chaos", "dataplane")
-"""On the userspace datapath, these tests wait for the product's timers for about half of their time."""
+"""These tests wait for timers for about half of their time. The slower kernel also has longer timers."""
 
 BENCHMARKS: Final = ("tests/bench/test_small.py", "tests/migration/test_quickstart.py")
 """These tests compare the product's speed with that of other programs, so they get the whole machine."""
@@ -75,7 +75,7 @@ class Unit:
 
     @property
     def mostly_waits(self) -> bool:
-        return self.datapath == USERSPACE and self.path.split("/")[1] in WAITING_FOLDERS
+        return self.path.split("/")[1] in WAITING_FOLDERS
 
     @property
     def is_benchmark(self) -> bool:
