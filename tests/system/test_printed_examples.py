@@ -109,7 +109,7 @@ def test_the_example_of_the_readme_prints_what_the_readme_shows(stack: Stack, tm
 def test_the_graph_of_the_readme_carries_a_ping_and_has_the_flow_shown(stack: Stack, tmp_path: Path) -> None:
     (program,) = documents.blocks("python", "README.md")
     (tmp_path / "square.py").write_text(program.text)
-    apply, ping, query = "".join(documents.section("Apply a graph and query its flows")).splitlines()
+    apply, ping, _sleep, query = "".join(documents.section("Apply a graph and query its flows")).splitlines()
     as_typed(stack, apply, tmp_path)
     assert " 0% packet loss" in as_typed(stack, ping, tmp_path)
     shown = documents.blocks("text", "README.md")[-1].text.strip()
