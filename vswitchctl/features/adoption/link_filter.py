@@ -16,6 +16,7 @@ while no daemon would notice a new one.
 from __future__ import annotations
 
 import errno
+import logging
 import math
 import socket
 from collections.abc import Iterable, Iterator, Mapping, Set
@@ -42,6 +43,8 @@ from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInput
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.adopted import list_external_links
+
+LOG = logging.getLogger(__name__)
 
 POLL_INTERVAL: Final = 5.0
 """The seconds between two looks at the firewall. Docker turns br_netfilter on without an event."""
@@ -110,11 +113,13 @@ class LinkFilter(HostSetting[str, _Host]):
         return self.poll()
 
     def leave(self, inputs: SettingInputs) -> None:
+        if self._firewall is None or not self._firewall.filters_bridges:
+            return
         with closing(Channel(0)) as channel:
             for device, wanted in self.desired(inputs).items():
                 error = _set_filter(channel, device, wanted.value, hands_over=False)
                 if error is not None:
-                    raise error
+                    LOG.warning("cannot empty the ingress filter of %s: %s", device, error)
 
 
 def _read_firewall() -> _Firewall:
