@@ -244,11 +244,11 @@ def _match_ipv4(senders: Iterable[str], receiver: str) -> bytes:
 
 
 def _match_sender(mac: str) -> list[bpf.Line]:
-    """Return the test for one sender.
+    """Return the instructions that compare a frame's source address with one MAC address.
 
-    The caller must load the last four octets of the source address into BPF's accumulator. If the sender
-    differs, they are there again for the next test. Each test has its own return, because a conditional jump
-    can skip at most 255 instructions.
+    They expect that the previous instruction has loaded the last four octets of the source address, and they
+    leave those octets loaded if the addresses differ. Each comparison has its own return instruction, because
+    a conditional jump can skip at most 255 instructions.
     """
     octets = message.mac_bytes(mac)
     return [
