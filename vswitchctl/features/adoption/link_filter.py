@@ -41,6 +41,7 @@ from vswitchctl.model.state.resources import ObservedNetlink, Owner
 from vswitchctl.pipeline.fields import ETH_TYPE_IPV4
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.adopted import list_external_links
 
@@ -119,7 +120,9 @@ class LinkFilter(HostSetting[str, _Host]):
             for device, wanted in self.desired(inputs).items():
                 error = _set_filter(channel, device, wanted.value, hands_over=False)
                 if error is not None:
-                    LOG.warning("cannot empty the ingress filter of %s: %s", device, error)
+                    LOG.warning(
+                        "cannot empty the ingress filter of %s: %s", device, error, extra=about(wanted.owner)
+                    )
 
 
 def _read_firewall() -> _Firewall:
