@@ -290,9 +290,11 @@ class _Composer:
 
     def _scalar(self, event: yaml.ScalarEvent) -> None:
         self._count_values(1)
-        frame = self.stack[-1] if self.stack else None
-        is_key = frame is not None and frame.key is _NO_KEY and isinstance(frame.container, MarkedDict)
-        value = self._key_text(event) if is_key else self._resolve(event)
+        value: Any = event.value
+        is_quoted = not event.implicit[0]
+        is_word = value[:1].isalpha() and value.casefold() not in _RESERVED_WORDS
+        if event.tag is not None or not (is_quoted or is_word):  # Anything else is a string.
+            value = self._key_text(event) if self._expects_key() else self._resolve(event)
         if event.anchor or self.anchor_depth:
             size_in_bytes = text_bytes(event.value)
             self.anchored_bytes += size_in_bytes
@@ -300,11 +302,12 @@ class _Composer:
                 self.anchors[event.anchor] = _Anchored(value, size=1, height=0, text_bytes=size_in_bytes)
         self._add_value(value, size=1, height=0, place=self.place)
 
+    def _expects_key(self) -> bool:
+        frame = self.stack[-1] if self.stack else None
+        return frame is not None and frame.key is _NO_KEY and isinstance(frame.container, MarkedDict)
+
     def _key_text(self, event: yaml.ScalarEvent) -> Any:
         """Return the text of a key, or `_DROPPED` if it is empty. Report a boolean or a float as a key."""
-        # PyYAML sets `implicit[0]` for a scalar without quotes.
-        if event.implicit[0] and event.tag is None and event.value == "<<":
-            return event.value
         value = self._resolve(event)
         if value is None:
             self._error("a key is empty", "write a name before the colon")
@@ -319,13 +322,9 @@ class _Composer:
         return value if isinstance(value, str) else event.value
 
     def _resolve(self, event: yaml.ScalarEvent) -> Any:
-        """Convert a YAML scalar to a string, an int, a float, a boolean or None."""
+        """Convert a YAML scalar with a tag or without quotes to a string, a number, a boolean or None."""
         text: str = event.value
-        if event.tag is None:
-            is_quoted = not event.implicit[0]
-            if is_quoted or (text[:1].isalpha() and text.casefold() not in _RESERVED_WORDS):
-                return text  # A quoted value or an ordinary word is always a string.
-        else:
+        if event.tag is not None:
             self._check_tag(event.tag, ("str", "int", "float", "null"))
             if event.tag in ("!", f"{_TAG}str"):
                 return text
@@ -450,7 +449,8 @@ def read_yaml(text: str, file: str) -> Source:
 
     If parsing fails, the result contains the error and no data.
     """
-    source = Source(Place(file))
+    # `require_text` refuses a surrogate in the text itself, so only an escape can lead to one.
+    source = Source(Place(file), may_have_surrogates="\\" in text)
     composer = _Composer(source, len(text))
     try:
         require_text(text, source)
@@ -461,7 +461,7 @@ def read_yaml(text: str, file: str) -> Source:
     except yaml.MarkedYAMLError as error:
         source.data = None
         report_syntax_error(source, error, text)
-    except yaml.YAMLError as error:
+    except (yaml.YAMLError, UnicodeDecodeError) as error:  # libyaml does not check the escapes of a tag.
         source.data = None
         message = f"the file is not valid YAML: {shown(str(error), quoted=False)}"
         source.error(0, (), message, "check the file in an editor that supports YAML")
