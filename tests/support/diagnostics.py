@@ -12,6 +12,7 @@ import signal
 import tempfile
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -35,7 +36,7 @@ OVS_WARNING = re.compile(r"^.*\|(?:WARN|ERR|EMER)\|.*", re.M)
 def failure_sections() -> list[Section]:
     """Return the sections that belong in the report of a failure."""
     processes = list(_test_processes())
-    sections = [*_logs(processes), *_daemon_stacks(processes)]
+    sections = [*_logs(processes), *_daemon_stacks(processes), *_libvirt_state(processes)]
     if threading.active_count() > 1:
         sections.append(("Thread stacks of pytest", _own_stacks()))
     return sections
@@ -98,12 +99,25 @@ def _logs(processes: list[Path]) -> Iterator[Section]:
                     continue
                 seen_files.add(identity)
                 text = file.read_text(errors="replace")
-                if path.name == "daemon.log":
+                if path.name in ("daemon.log", "libvirtd.log"):
                     title, lines = "End of", text.splitlines()[-MAX_LOG_LINES:]
                 else:
                     title, lines = "Last warnings in", OVS_WARNING.findall(text)[-MAX_WARNING_LINES:]
                 if lines:
                     yield f"{title} {path} on {_host_name(process)}", "\n".join(lines)
+
+
+def _libvirt_state(processes: list[Path]) -> Iterator[Section]:
+    """Yield what each thread of libvirtd and QEMU waits for, which tells why a virsh command hangs."""
+    lines = []
+    for process in processes:
+        with contextlib.suppress(OSError):  # The process has ended meanwhile.
+            name = (process / "comm").read_text().strip()
+            if name.startswith(("libvirtd", "qemu-system")):
+                waits = Counter((thread / "wchan").read_text() for thread in (process / "task").iterdir())
+                lines.append(f"{name} (process {process.name}) on {_host_name(process)}: {dict(waits)}")
+    if lines:
+        yield "Kernel functions in which the threads of libvirtd and QEMU wait", "\n".join(lines)
 
 
 def _daemon_stacks(processes: list[Path]) -> Iterator[Section]:

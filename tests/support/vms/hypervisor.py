@@ -31,6 +31,15 @@ COMMAND_SECONDS = scaled(120)
 CURL_TIMEOUT = 28
 """CURLE_OPERATION_TIMEDOUT in libcurl-errors(3)."""
 
+CAPABILITIES = "var/cache/libvirt/qemu/capabilities"
+
+_probed: dict[str, str] = {}
+"""The path and the text of each file in which an earlier libvirtd has cached the capabilities of QEMU.
+
+Probing QEMU takes a second. libvirtd probes again if a file does not fit the machine (virQEMUCapsIsValid in
+src/qemu/qemu_capabilities.c).
+"""
+
 
 class Hypervisor:
     """`.run(*argv)` runs a command on it; `.virsh(*argv)` is virsh; `.stack` its vswitchctl."""
@@ -43,9 +52,8 @@ class Hypervisor:
         self._domains: list[str] = []
         self.machine = Machine(directory / self.name)
         self.machine.directory.mkdir()
-        self.machine.start(
-            {"etc/hosts": f"127.0.0.1 localhost {self.name}\n", **libvirt.files(self.name, "127.0.0.1")}
-        )
+        files = {"etc/hosts": f"127.0.0.1 localhost {self.name}\n", **libvirt.files(self.name, "127.0.0.1")}
+        self.machine.start(files | _probed)
         self.run("ip", "link", "set", "lo", "up")
         self.stack = HypervisorStack(self)
 
@@ -135,6 +143,8 @@ class Hypervisor:
     def close(self) -> None:
         """End every process inside; the namespaces, with every device, go with the last."""
         self.machine.remove()
+        for file in (self.machine.directory / CAPABILITIES).glob("*.xml"):
+            _probed[f"{CAPABILITIES}/{file.name}"] = file.read_text()
 
 
 @dataclass
