@@ -222,11 +222,37 @@ def test_a_dnat_rule_leads_past_no_filter_of_a_machine_that_has_stayed(host, sta
         host.run("sh", "-c", f"{program} -I {rule}")
         until(lambda: not arrives(), f"the rule of {program} holds", scaled(20))
         until(warns, "status warns although the target is in a map")
+        assert rule.split()[0] in stack.cli("status")
         host.run("sh", "-c", f"{program} -D {rule}")
     host.run("iptables", "-I", "INPUT", "-m", "physdev", "--physdev-is-in", "-j", "ACCEPT")
     until(lambda: warns() and not list_static_macs(host), "the filter yields to that rule", scaled(20))
     host.run("nft", f"flush chain ip own in; add rule ip own in iifname eth9 udp dport 80 dnat to {WEB}")
     until(lambda: not warns(), "a rule for another device is no reason to warn", scaled(20))
+
+
+@pytest.mark.userspace_only
+def test_adopt_refuses_vms_that_a_rule_selects_by_their_port(host, stack):
+    start_default(host, DEFAULT)
+    set_br_netfilter(host, 1)
+    host.define("web", Nic(MACS["web"], "dhcp", "network", "default"))
+    file = host.directory / "adopted.yaml"
+
+    def assert_is_refused(port):
+        rule = ["INPUT", "-p", "icmp", "-m", "physdev", "--physdev-in", port, "-j", "DROP"]
+        host.run("iptables", "-I", *rule)
+        said = stack.call("adopt", "default", "--yes", "--output", str(file)).stderr
+        assert f"chain ip filter INPUT selects VMs by the bridge port '{port.replace('+', '*')}'" in said
+        assert not file.exists()
+        host.run("iptables", "-D", *rule)
+
+    assert_is_refused("vnet+")  # The VM would get such a port when it starts.
+    host.virsh("start", "web")
+    tap = host.tap("web", MACS["web"])
+    until(lambda: tap in stack.cli("vm", "list", "--json"), "the daemon knows the device")
+    assert_is_refused(tap)
+    assert host.master(tap) == "virbr0"
+    adopt(host)
+    assert not host.master(tap)
 
 
 def read_mac(host):

@@ -8,7 +8,6 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -19,8 +18,8 @@ from vswitchctl.errors import ApplyError
 
 VERSIONS_OF_FAMILY: Final = {"inet": (4, 6), "ip": (4,), "ip6": (6,)}
 
-_LEGACY_EBTABLES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
-"""The modules of ebtables-legacy, from net/bridge/netfilter/Makefile of Linux."""
+_COMMENT: Final = re.compile(r' -m comment --comment ("(\\.|[^"\\])*"|\S+)')
+"""iptables-save quotes a comment unless it is a single word (xtables_save_string in libxtables/xtables.c)."""
 
 
 class Chain(NamedTuple):
@@ -34,6 +33,12 @@ class Chain(NamedTuple):
 
     def __str__(self) -> str:
         return " ".join(self)
+
+
+class BaseChain(NamedTuple):
+    chain: Chain
+    hook: str
+    policy: str
 
 
 _Rules = dict[Chain, list[list[dict[str, Any]]]]
@@ -68,8 +73,8 @@ def find_dropping_chains(*hooks: str, families: Collection[str] = VERSIONS_OF_FA
         objects = list_ruleset()
     except ApplyError:  # nft is missing, or the caller is not root.
         return found
-    rules = _group_rules(objects)
-    for chain, policy in _list_base_chains(objects, hooks):
+    rules = group_rules(objects)
+    for chain, _, policy in list_base_chains(objects, hooks):
         if chain.family not in families or chain.table == "firewalld":
             continue
         drops = _find_drops(chain, rules, {})
@@ -80,67 +85,26 @@ def find_dropping_chains(*hooks: str, families: Collection[str] = VERSIONS_OF_FA
     return found
 
 
-def _group_rules(objects: list[dict[str, Any]]) -> _Rules:
+def group_rules(objects: list[dict[str, Any]]) -> _Rules:
     rules: _Rules = defaultdict(list)
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
         rules[Chain(rule["family"], rule["table"], rule["chain"])].append(rule["expr"])
     return rules
 
 
-def _list_base_chains(objects: list[dict[str, Any]], hooks: Collection[str]) -> Iterator[tuple[Chain, str]]:
-    """Yield each chain of the hooks with its policy."""
+def list_base_chains(objects: list[dict[str, Any]], hooks: Collection[str]) -> Iterator[BaseChain]:
     for base in (entry["chain"] for entry in objects if "chain" in entry):
         if base.get("hook") in hooks:
-            yield Chain(base["family"], base["table"], base["name"]), base.get("policy", "accept")
-
-
-def has_legacy_ebtables() -> bool:
-    """Check whether ebtables-legacy is in use, whose rules nft cannot list."""
-    return any(Path("/sys/module", module).exists() for module in _LEGACY_EBTABLES)
-
-
-def has_bridge_rules(port: str) -> bool:
-    """Check whether a rule may apply to the frames that arrive at a bridge's port. Raises ApplyError."""
-    objects = list_ruleset("bridge")
-    rules = _group_rules(objects)
-    for chain, policy in _list_base_chains(objects, ("prerouting", "input", "forward", "postrouting")):
-        if policy == "drop":
-            return True
-        for statements in rules[chain]:
-            if not any(_excludes_port(statement, port) for statement in statements):
-                return True
-    try:
-        return any(_filters_by_port(line, port) for line in list_iptables_rules())
-    except (OSError, subprocess.SubprocessError) as error:
-        raise ApplyError(f"iptables-save failed: {error}") from error
-
-
-def _filters_by_port(line: str, port: str) -> bool:
-    """Check whether a rule with `physdev` (iptables-extensions(8)) may judge the packets from a port.
-
-    Many hosts accept whatever is bridged. Their other rules decide on a packet that is routed instead.
-    """
-    if " -m physdev " not in line or line.endswith(" -m physdev --physdev-is-bridged -j ACCEPT"):
-        return False
-    named = re.search(r"(?<!!) --physdev-in (\S+)", line)
-    return named is None or fnmatchcase(port, named[1].replace("+", "*"))
-
-
-def _excludes_port(statement: dict[str, Any], port: str) -> bool:
-    """Check whether a statement matches another port by name, as libvirt's network filters do."""
-    match statement.get("match"):
-        case {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": str(name)}:
-            is_set = name.startswith("@")
-            return not is_set and not fnmatchcase(port, name)
-    return False
+            chain = Chain(base["family"], base["table"], base["name"])
+            yield BaseChain(chain, base["hook"], base.get("policy", "accept"))
 
 
 def find_obstacles(device: str) -> list[str]:
     """Name the chains that drop forwarded IPv4 packets by default, unless a rule mentions the device."""
     try:
-        of_iptables = list_iptables_rules()
+        of_iptables = [line for _, line in list_iptables_rules()]
         rules = json.dumps([entry for entry in list_ruleset() if "rule" in entry])
-    except (ApplyError, OSError, subprocess.SubprocessError):
+    except ApplyError:
         return []  # The health check reports what the firewall drops.
     chains = {chain for chain in find_dropping_chains("forward").by_default if chain.family != "ip6"}
     if any(line.startswith(":FORWARD DROP") for line in of_iptables):  # nft cannot see the legacy backend.
@@ -150,12 +114,21 @@ def find_obstacles(device: str) -> list[str]:
     return [] if is_mentioned else sorted(map(str, chains))
 
 
-def list_iptables_rules() -> list[str]:
-    """Return the lines of iptables-save, or none if that program is not installed."""
+def list_iptables_rules() -> Iterator[tuple[Chain, str]]:
+    """Yield each rule and policy that iptables-save prints, if it is installed. Raises ApplyError."""
     program = locate_program("iptables-save")
     if program is None:
-        return []
-    return subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT).splitlines()
+        return
+    try:
+        printed = subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT)
+    except (OSError, subprocess.SubprocessError) as error:
+        raise ApplyError(f"iptables-save failed: {error}") from error
+    table = ""
+    for line in printed.splitlines():
+        if line.startswith("*"):
+            table = line.removeprefix("*")
+        elif in_chain := re.match(r"(?:-A |:)(\S+)", line):
+            yield Chain("ip", table, in_chain[1]), _COMMENT.sub("", line)
 
 
 def _find_drops(chain: Chain, rules: _Rules, known: dict[Chain, set[bool]]) -> set[bool]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Any, Final
@@ -20,7 +19,7 @@ def lacks_source_nat(subnet: str) -> bool:
     """Return True only if the firewall can be read, and no rule but vswitchctl's can apply to the subnet."""
     try:
         sources = [*_nftables_sources(), *_iptables_sources()]
-    except (ApplyError, OSError, subprocess.SubprocessError):
+    except ApplyError:
         return False
     return not any(
         ip_network(source, strict=False).overlaps(ip_network(subnet, strict=False)) for source in sources
@@ -43,7 +42,7 @@ def _find_source(statements: list[dict[str, Any]]) -> str:
 
 
 def _iptables_sources() -> Iterator[str]:
-    for line in list_iptables_rules():
+    for _, line in list_iptables_rules():
         if re.search(r" -j (MASQUERADE|SNAT)\b", line):
             source = re.match(r"-A \S+ -s ([\d.]+/\d+) ", line)
             yield source[1] if source else _ANY_SOURCE

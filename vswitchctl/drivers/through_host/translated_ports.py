@@ -7,16 +7,15 @@ import re
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
-from subprocess import SubprocessError
 from typing import Any, NamedTuple
 
-from vswitchctl.drivers.firewall_chains import Chain, list_iptables_rules
+from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
 from vswitchctl.drivers.through_host.routes import Address
 from vswitchctl.drivers.through_host.table import list_ruleset
 from vswitchctl.errors import ApplyError
 
 _Conditions = dict[str, list[Any]]
-"""The values that a rule demands for each field, as in {'tcp dport': [80, 443]}."""
+"""The values that a rule demands or excludes for each field, as in {'tcp dport': [80, 443]}."""
 
 
 class TranslatedPorts(NamedTuple):
@@ -26,27 +25,42 @@ class TranslatedPorts(NamedTuple):
 
 
 class _Rule(NamedTuple):
+    """A rule that changes the destination, or that jumps to another chain."""
+
     chain: Chain
     wanted: _Conditions
-    target: str
+    unwanted: _Conditions
+    target: str = ""
     """The text that has the new destination, or '' if the rule leads to the host itself."""
+    jump: Chain | None = None
+
+    def admits(self, device: str) -> bool:
+        """Check whether the rule may match the packets from a device. A named set begins with '@'."""
+        names = map(str, self.wanted.get("iifname") or self.wanted.get("iif") or ["*"])
+        excluded = map(str, self.unwanted.get("iifname") or self.unwanted.get("iif") or [])
+        if any(fnmatchcase(device, name) for name in excluded):
+            return False
+        return any(name.startswith("@") or fnmatchcase(device, name) for name in names)
 
 
 def list_translated_ports(
     addresses: Collection[Address], devices: Collection[str]
 ) -> Iterator[TranslatedPorts]:
     """Yield the ports whose destination a foreign rule changes, if they arrive at an address by a device."""
-    for chain, wanted, _ in _list_rules(devices):
-        if not any(_has(value, addresses) for value in wanted.get("ip daddr", ["0.0.0.0/0"])):
+    for rule in _list_rules(devices):
+        if not any(_has(value, addresses) for value in rule.wanted.get("ip daddr", ["0.0.0.0/0"])):
             continue
         for protocol in ("tcp", "udp"):
-            for value in wanted.get(f"{protocol} dport", ()):
-                yield TranslatedPorts(protocol, _read_ports(value), chain)
+            for value in rule.wanted.get(f"{protocol} dport", ()):
+                yield TranslatedPorts(protocol, _read_ports(value), rule.chain)
 
 
 def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
     """Check whether a DNAT rule may lead from a device into a subnet. A named map begins with '@'."""
     for rule in _list_rules([device]):
+        excluded = rule.unwanted.get("ip saddr", ())
+        if any(_has(value, [subnet[0]]) and _has(value, [subnet[-1]]) for value in excluded):
+            continue
         targets = re.findall(r"\d+\.\d+\.\d+\.\d+", rule.target)
         if "@" in rule.target or any(ip_address(target) in subnet for target in targets):
             return True
@@ -57,51 +71,63 @@ def _list_rules(devices: Collection[str]) -> Iterator[_Rule]:
     """Yield the rules that change the destination of packets from one of the devices."""
     try:
         rules = [*_list_nftables_rules(), *_list_iptables_rules()]
-    except (ApplyError, OSError, SubprocessError):  # An unreadable firewall must not block every forward.
+    except ApplyError:  # An unreadable firewall must not block every forward.
         return
-    for rule in rules:
-        names = rule.wanted.get("iifname") or rule.wanted.get("iif") or ["*"]
-        if any(fnmatchcase(device, str(name)) for device in devices for name in names):
-            yield rule
+    admitting = [rule for rule in rules if any(map(rule.admits, devices))]
+    # A chain is out of reach if rules jump to it, but none of them for these devices.
+    unreached = {rule.jump for rule in rules}
+    while reached := unreached & {rule.jump for rule in admitting if rule.chain not in unreached}:
+        unreached -= reached
+    yield from (rule for rule in admitting if rule.jump is None and rule.chain not in unreached)
 
 
 def _list_nftables_rules() -> Iterator[_Rule]:
     objects = list_ruleset()
-    chains = [entry["chain"] for entry in objects if "chain" in entry]
-    outgoing = {
-        Chain(one["family"], one["table"], one["name"]) for one in chains if one.get("hook") == "output"
-    }
-    for rule in (entry["rule"] for entry in objects if "rule" in entry):
-        chain = Chain(rule["family"], rule["table"], rule["chain"])
+    outgoing = {base.chain for base in list_base_chains(objects, ["output"])}
+    for chain, rules in group_rules(objects).items():
         if chain in outgoing or chain.family == "ip6":
             continue
-        for statement in rule["expr"]:
-            if statement.keys() & {"dnat", "redirect"}:
-                target = json.dumps(statement["dnat"]) if "dnat" in statement else ""
-                yield _Rule(chain, _read_conditions(rule["expr"]), target)
+        for statements in rules:
+            rule = _Rule(chain, _read_conditions(statements, "=="), _read_conditions(statements, "!="))
+            for statement in statements:
+                if jump := statement.get("jump") or statement.get("goto"):
+                    yield rule._replace(jump=chain._replace(name=jump["target"]))
+                elif "dnat" in statement or "dnat " in statement.get("text", ""):  # An anonymous chain.
+                    yield rule._replace(target=json.dumps(statement))
+                elif "redirect" in statement:
+                    yield rule
 
 
 def _list_iptables_rules() -> Iterator[_Rule]:
     """Read these from iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
-    for line in list_iptables_rules():
-        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[Adijp])s? (\S+)", line))
-        if options.get("j") in ("DNAT", "REDIRECT") and options["A"] != "OUTPUT":
-            spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
-            ports = [{"range": (int(first), int(last or first))} for first, last in spans]
-            conditions: _Conditions = {
-                "iifname": [options.get("i", "+").replace("+", "*")],
-                "ip daddr": [options.get("d", "0.0.0.0/0")],
-                f"{options.get('p')} dport": ports,
-            }
-            yield _Rule(Chain("ip", "nat", options["A"]), conditions, options.get("-to-destination", ""))
+    for chain, line in list_iptables_rules():
+        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[dgijp])s? (\S+)", line))
+        action = options.get("j") or options.get("g")
+        if chain.table != "nat" or chain.name == "OUTPUT" or action is None:
+            continue
+        spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
+        ports = [{"range": (int(first), int(last or first))} for first, last in spans]
+        wanted: _Conditions = {
+            "iifname": [options.get("i", "+").replace("+", "*")],
+            "ip daddr": [options.get("d", "0.0.0.0/0")],
+            f"{options.get('p')} dport": ports,
+        }
+        unwanted: _Conditions = {
+            "iifname": [name.replace("+", "*") for name in re.findall(r" ! -i (\S+)", line)],
+            "ip saddr": re.findall(r" ! -s (\S+)", line),
+        }
+        if action in ("DNAT", "REDIRECT"):
+            yield _Rule(chain, wanted, unwanted, options.get("-to-destination", ""))
+        else:
+            yield _Rule(chain, wanted, unwanted, jump=chain._replace(name=action))
 
 
-def _read_conditions(statements: list[dict[str, Any]]) -> _Conditions:
+def _read_conditions(statements: list[dict[str, Any]], operator: str) -> _Conditions:
     conditions = {}
     for match in (statement["match"] for statement in statements if "match" in statement):
         field = match["left"].get("payload") or match["left"].get("meta")
         value = match["right"]
-        if field and match["op"] == "==":
+        if field and match["op"] == operator:
             is_set = isinstance(value, dict) and "set" in value
             conditions[" ".join(map(str, field.values()))] = value["set"] if is_set else [value]
     return conditions

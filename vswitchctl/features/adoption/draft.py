@@ -6,9 +6,10 @@ from collections.abc import Collection, Iterator
 from itertools import chain, count
 from typing import Any, Final
 
+from vswitchctl.drivers.bridge_rules import find_rule_for_ports
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.transit_rules import find_transit_chains
-from vswitchctl.errors import UserError
+from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.adoption.candidates import Candidate
 from vswitchctl.features.adoption.joining import name_bridge_settings
 from vswitchctl.model.state.domains import DEFAULT_MTU, LibvirtNetwork
@@ -25,6 +26,9 @@ UNCHECKED_NIC: Final = {"port_security": False}
 
 _OPEN_NIC: Final = {"acls": "vms", **UNCHECKED_NIC}
 
+_FUTURE_TAP: Final = "vnet"
+"""libvirt begins the name of each TAP device so, and only a pattern for all of them matches this text."""
+
 _COMMENTS: Final = {
     "    adopted": "The VMs keep their gateway, DHCP and DNS, and the host keeps its addresses.",
     "    portgroups": "As before, a VM may send from any address. To prevent that, turn port security on.",
@@ -37,12 +41,29 @@ def write_draft(
     candidate: Candidate, device: Device, host: HostNetwork, topologies: Collection[str]
 ) -> StarterView:
     """Return the file for a candidate, whose bridge is `device`. Raises UserError."""
+    _refuse_rules_for_taps(candidate)
     draft = _Draft(candidate, host, topologies)
     if candidate.network is None:
         draft.describe_bridge(device, host)
     else:
         draft.describe_network(candidate.network)
     return draft.finish()
+
+
+def _refuse_rules_for_taps(candidate: Candidate) -> None:
+    """Raise UserError if a firewall rule would stop matching, because it names a TAP device that moves."""
+    taps = {nic.device for _, nic in candidate.guests if nic.device and not name_bridge_settings(nic)}
+    try:
+        named = find_rule_for_ports(candidate.bridge, {*taps, _FUTURE_TAP})
+    except ApplyError:
+        return  # A note says that the firewall cannot be read.
+    if named is not None:
+        raise UserError(
+            f"cannot adopt '{candidate.name}', because a rule in the firewall's chain {named.chain} selects "
+            f"VMs by the bridge port '{named.pattern}', and would stop matching when they leave "
+            f"{candidate.bridge}",
+            "select the VMs by their addresses instead, or remove the rule and write it as an ACL",
+        )
 
 
 def _unused_name(wanted: str, taken: Collection[str]) -> str:

@@ -24,7 +24,8 @@ from contextlib import closing, suppress
 from ipaddress import ip_interface
 from typing import Final, NamedTuple
 
-from vswitchctl.drivers.firewall_chains import has_bridge_rules, has_legacy_ebtables
+from vswitchctl.drivers.bridge_rules import find_bridge_rule, has_legacy_ebtables
+from vswitchctl.drivers.firewall_chains import Chain
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink import fdb, ingress_filter, message
@@ -41,7 +42,6 @@ from vswitchctl.model.state.resources import ObservedNetlink, Owner
 from vswitchctl.pipeline.fields import ETH_TYPE_IPV4
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 from vswitchctl.reconcile.passes import Pass, PassChanges
-from vswitchctl.runtime.logs import about
 from vswitchctl.runtime.memo import function_cache
 from vswitchctl.topology.queries.adopted import list_external_links
 
@@ -120,9 +120,8 @@ class LinkFilter(HostSetting[str, _Host]):
             for device, wanted in self.desired(inputs).items():
                 error = _set_filter(channel, device, wanted.value, hands_over=False)
                 if error is not None:
-                    LOG.warning(
-                        "cannot empty the ingress filter of %s: %s", device, error, extra=about(wanted.owner)
-                    )
+                    about = {"bridge": wanted.value.bridge}
+                    LOG.warning("cannot empty the ingress filter of %s: %s", device, error, extra=about)
 
 
 def _read_firewall() -> _Firewall:
@@ -134,17 +133,21 @@ def _read_firewall() -> _Firewall:
     return _Firewall(filters_bridges=True, generation=generation, has_legacy_rules=has_legacy_ebtables())
 
 
-def _would_skip_rules(device: str, firewall: _Firewall) -> bool:
+def _describe_skipped_rules(device: str, firewall: _Firewall) -> str:
+    """Say where the rules are that the packets would skip, or return '' if there are none."""
+    if firewall.has_legacy_rules:
+        return "in ebtables-legacy"
     try:
-        return firewall.has_legacy_rules or _has_bridge_rules(device, firewall)
+        chain = _find_bridge_rule(device, firewall)
     except ApplyError:
-        return True  # Rules that nft cannot list must hold too.
+        return "that cannot be listed"  # They must hold too.
+    return "" if chain is None else f"in chain {chain}"
 
 
 @function_cache(maxsize=64)
-def _has_bridge_rules(device: str, firewall: _Firewall) -> bool:
+def _find_bridge_rule(device: str, firewall: _Firewall) -> Chain | None:
     """Run nft only once for each state of the firewall, because each VM's start sets the filter."""
-    return has_bridge_rules(device)
+    return find_bridge_rule(device)
 
 
 @function_cache(maxsize=64)
@@ -153,12 +156,13 @@ def _translates_back(bridge: str, addresses: tuple[str, ...], firewall: _Firewal
     return any(translates_into(ip_interface(address).network, bridge) for address in addresses)
 
 
-def _describe_lost_path(bridge: str) -> Problem:
+def _describe_lost_path(bridge: str, skipped_rules: str) -> Problem:
     return warning(
         "adopted DNAT",
         f"the host's DNAT rules do not lead from one adopted VM in {bridge} to another, because br_netfilter "
-        "is on and the host has rules for bridges",
-        "if the VMs need that path, replace the DNAT rules with port forwards, or the others with ACLs",
+        f"is on and the host has rules for bridges {skipped_rules}",
+        "if the VMs need that path, replace the DNAT rules with port forwards, or the others with ACLs. "
+        "libvirt adds such rules for each VM with <filterref>",
         concerning("bridge", bridge),
     )
 
@@ -196,12 +200,12 @@ def _list_macs(topology: Topology, network: str, bridge: str, present: Set[Owner
 
 
 def _set_link(channel: Channel, device: str, host: _Host, firewall: _Firewall) -> Problem | None:
-    is_barred = firewall.filters_bridges and _would_skip_rules(device, firewall)
-    error = _set_filter(channel, device, host, hands_over=firewall.filters_bridges and not is_barred)
+    skipped_rules = _describe_skipped_rules(device, firewall) if firewall.filters_bridges else ""
+    error = _set_filter(channel, device, host, hands_over=firewall.filters_bridges and not skipped_rules)
     if error is not None:
         return Problem("failed", f"cannot set up the ingress filter of {device}: {error}")
-    if is_barred and _translates_back(host.bridge, host.addresses, firewall):
-        return _describe_lost_path(host.bridge)
+    if skipped_rules and _translates_back(host.bridge, host.addresses, firewall):
+        return _describe_lost_path(host.bridge, skipped_rules)
     return None
 
 

@@ -1,0 +1,124 @@
+"""What the daemon reads from the real rules of nftables and iptables."""
+
+from ipaddress import ip_network
+
+import pytest
+
+from tests.support.commands import run
+from vswitchctl.drivers import bridge_rules
+from vswitchctl.drivers.bridge_rules import find_bridge_rule, find_rule_for_ports
+from vswitchctl.drivers.through_host.translated_ports import translates_into
+
+pytestmark = pytest.mark.ci
+
+DNAT = "-p tcp --dport 8080 -j DNAT --to 192.168.122.20:80"
+NFT_DNAT = "tcp dport 8080 dnat to 192.168.122.20:80"
+
+
+@pytest.fixture(autouse=True)
+def empty_firewall():
+    yield
+    run("nft", "flush", "ruleset")
+
+
+def iptables(*rules, table="filter"):
+    commands = [f"iptables -t {table} -N {name}" for name in ("SUB", "DEEP")]
+    commands += [f"iptables -t {table} -A {rule}" for rule in rules]
+    return "; ".join(commands)
+
+
+def nat(*rules):
+    return iptables(*rules, table="nat")
+
+
+def nft_nat(rule, more=""):
+    return f"nft 'table ip own {{ {more} chain in {{ type nat hook prerouting priority -100; {rule}; }}; }}'"
+
+
+def nft_bridge(rule):
+    return f"nft 'table bridge own {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}'"
+
+
+@pytest.mark.parametrize(
+    ("rules", "leads_back"),
+    [
+        (nat(f"PREROUTING {DNAT}"), True),
+        (nat(f"PREROUTING -i virbr+ {DNAT}"), True),
+        (nat(f"PREROUTING ! -i eth0 {DNAT}"), True),
+        (nat(f"PREROUTING ! -s 192.168.122.0/25 {DNAT}"), True),
+        (nat(f"PREROUTING -m comment --comment 'not -i eth0' {DNAT}"), True),
+        (nat("PREROUTING -i eth0 -j SUB", "PREROUTING -g SUB", "SUB -j DEEP", f"DEEP {DNAT}"), True),
+        (nat(f"PREROUTING -i eth0 {DNAT}"), False),
+        (nat(f"PREROUTING ! -i virbr0 {DNAT}"), False),
+        (nat(f"PREROUTING ! -s 192.168.0.0/16 {DNAT}"), False),
+        (nat("PREROUTING -i eth0 -j SUB", "SUB -j DEEP", f"DEEP {DNAT}"), False),
+        (nat(f"OUTPUT {DNAT}"), False),
+        (nft_nat(f"iifname @ins {NFT_DNAT}", "set ins { type ifname; elements = { virbr0 }; };"), True),
+        (nft_nat(f"ip daddr 192.0.2.1 jump {{ {NFT_DNAT}; }}"), True),
+        (nft_nat("jump sub", f"chain sub {{ {NFT_DNAT}; }};"), True),
+        (nft_nat("iifname eth0 jump sub", f"chain sub {{ {NFT_DNAT}; }};"), False),
+        (nft_nat(f"iifname != {{ virbr0, virbr1 }} {NFT_DNAT}"), False),
+        (nft_nat(f"ip saddr != 192.168.122.0/24 {NFT_DNAT}"), False),
+    ],
+)
+def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules, leads_back):
+    run("sh", "-ec", rules)
+    assert translates_into(ip_network("192.168.122.0/24"), "virbr0") == leads_back
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_skipped"),
+    [
+        ("-m physdev --physdev-is-in -j DROP", True),
+        ("-m physdev --physdev-in link0 -j DROP", True),
+        ("-m physdev --physdev-out li+ --physdev-is-bridged -j REJECT", True),
+        ("-m physdev ! --physdev-in vnet3 -j DROP", True),
+        ("-m physdev ! --physdev-is-in -j ACCEPT", True),
+        ("-m physdev --physdev-is-in -j ACCEPT", True),
+        ("-m physdev ! --physdev-is-bridged -j ACCEPT", True),
+        ("-m physdev --physdev-is-bridged -j ACCEPT", False),
+        ("-m physdev --physdev-is-bridged -m comment --comment vms -j ACCEPT", False),
+        ("""-m physdev --physdev-is-bridged -m comment --comment 'the "VMs"' -j ACCEPT""", False),
+        ("-m physdev --physdev-in vnet3 -g SUB", False),
+        ("-m physdev --physdev-out vnet+ --physdev-is-bridged -g SUB", True),
+        ("-i virbr0 -j DROP", False),
+    ],
+)
+def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(rule, is_skipped):
+    run("sh", "-ec", iptables(f"FORWARD {rule}"))
+    assert find_bridge_rule("link0") == (("ip", "filter", "FORWARD") if is_skipped else None)
+
+
+@pytest.mark.parametrize(
+    ("rules", "pattern"),
+    [
+        (iptables("INPUT -m physdev --physdev-in vnet+ -j ACCEPT"), "vnet*"),
+        (iptables("SUB -i virbr0 -m physdev ! --physdev-in vnet3 -j DROP"), "vnet3"),
+        (iptables("FORWARD -i virbr1 -m physdev --physdev-in eth0 --physdev-out vnet3 -j DROP"), "vnet3"),
+        (iptables("FORWARD -i virbr1 -m physdev --physdev-in vnet+ -j DROP"), None),
+        (iptables("FORWARD -m physdev --physdev-in vnet30 -j DROP"), None),
+        (iptables("FORWARD -m physdev --physdev-is-in -j DROP"), None),
+        ("ebtables -A FORWARD -o vnet+ -j DROP", "vnet*"),
+        (nft_bridge("iifname { eth0, vnet3 } drop"), "vnet3"),
+        (nft_bridge("ip saddr 192.168.122.20 drop"), None),
+    ],
+)
+def test_a_rule_that_names_a_port_of_the_bridge_is_found(rules, pattern):
+    run("sh", "-ec", rules)
+    named = find_rule_for_ports("virbr0", ["vnet3"])
+    assert (named and named.pattern) == pattern
+
+
+@pytest.mark.parametrize(
+    ("operator", "bridge", "is_found"),
+    [("==", "virbr0", True), ("==", "virbr1", False), ("!=", "virbr1", True)],
+)
+def test_a_rule_for_the_ports_of_another_bridge_is_not_found(monkeypatch, operator, bridge, is_found):
+    """The rule is given as JSON, because many kernels lack the module nft_meta_bridge."""
+    matches = (operator, "ibrname", bridge), ("==", "iifname", "vnet*")
+    statements = [
+        {"match": {"op": op, "left": {"meta": {"key": key}}, "right": name}} for op, key, name in matches
+    ]
+    rule = {"family": "bridge", "table": "own", "chain": "in", "expr": statements}
+    monkeypatch.setattr(bridge_rules, "list_ruleset", lambda _: [{"rule": rule}])
+    assert bool(find_rule_for_ports("virbr0", ["vnet3"])) == is_found

@@ -1,0 +1,97 @@
+"""Find the firewall rules that depend on a Linux bridge's ports: ebtables, nftables and `physdev`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
+from vswitchctl.drivers.through_host.table import list_ruleset
+
+_LEGACY_EBTABLES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
+"""The modules of ebtables-legacy, from net/bridge/netfilter/Makefile of Linux."""
+
+
+class NamedPort(NamedTuple):
+    """A name, or a pattern with '*', by which a rule of a chain selects ports."""
+
+    chain: Chain
+    pattern: str
+
+
+def has_legacy_ebtables() -> bool:
+    """Check whether ebtables-legacy is in use, whose rules nft cannot list."""
+    return any(Path("/sys/module", module).exists() for module in _LEGACY_EBTABLES)
+
+
+def find_bridge_rule(port: str) -> Chain | None:
+    """Return a chain whose rules may apply to the frames that arrive at a port. Raises ApplyError."""
+    objects = list_ruleset("bridge")
+    rules = group_rules(objects)
+    for chain, _, policy in list_base_chains(objects, ("prerouting", "input", "forward", "postrouting")):
+        if policy == "drop":
+            return chain
+        for statements in rules[chain]:
+            if not any(_excludes_port(statement, port) for statement in statements):
+                return chain
+    return next((chain for chain, line in list_iptables_rules() if _filters_by_port(line, port)), None)
+
+
+def _filters_by_port(line: str, port: str) -> bool:
+    """Check whether a rule with `physdev` (iptables-extensions(8)) may judge the packets from a port.
+
+    Many hosts accept whatever is bridged. Their other rules decide on a packet that is routed instead.
+    """
+    if " -m physdev " not in line or line.endswith(" -m physdev --physdev-is-bridged -j ACCEPT"):
+        return False
+    named = re.search(r"(?<!!) --physdev-in (\S+)", line)
+    return named is None or fnmatchcase(port, named[1].replace("+", "*"))
+
+
+def _excludes_port(statement: dict[str, Any], port: str) -> bool:
+    """Check whether a statement matches another port by name, as libvirt's network filters do."""
+    match statement.get("match"):
+        case {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": str(name)}:
+            is_set = name.startswith("@")
+            return not is_set and not fnmatchcase(port, name)
+    return False
+
+
+def find_rule_for_ports(bridge: str, ports: Collection[str]) -> NamedPort | None:
+    """Return a rule that selects one of a bridge's ports by its name. Raises ApplyError."""
+    for named in (*_list_nftables_ports(bridge), *_list_physdev_ports(bridge)):
+        if any(fnmatchcase(port, named.pattern) for port in ports):
+            return named
+    return None
+
+
+def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
+    for chain, rules in group_rules(list_ruleset("bridge")).items():
+        for statements in rules:
+            demands = [one for one in statements if one.get("match", {}).get("op") == "=="]
+            bridges = list(_list_names(demands, "ibrname", "obrname"))
+            if not bridges or any(fnmatchcase(bridge, name) for name in bridges):
+                for name in _list_names(statements, "iifname", "oifname", "iif", "oif"):
+                    yield NamedPort(chain, name)
+
+
+def _list_names(statements: list[dict[str, Any]], *keys: str) -> Iterator[str]:
+    """Yield the device names with which a rule compares these meta keys."""
+    for statement in statements:
+        match statement.get("match"):
+            case {"left": {"meta": {"key": key}}, "right": {"set": names}} if key in keys:
+                yield from map(str, names)
+            case {"left": {"meta": {"key": key}}, "right": name} if key in keys:
+                yield str(name)
+
+
+def _list_physdev_ports(bridge: str) -> Iterator[NamedPort]:
+    for chain, line in list_iptables_rules():
+        for direction, option in (("in", "i"), ("out", "o")):
+            port = re.search(rf" --physdev-{direction} (\S+)", line)
+            device = re.search(rf"(?<!!) -{option} (\S+)", line)
+            if port and (device is None or fnmatchcase(bridge, device[1].replace("+", "*"))):
+                yield NamedPort(chain, port[1].replace("+", "*"))
