@@ -10,8 +10,8 @@ Step = str | int
 _CONTAINERS: Final = (dict, list, tuple)
 
 
-def walk(data: Any) -> Iterator[tuple[list[Step], Step, Any]]:
-    """Yield the path of the container, the key or index, and the value of each item, at any depth.
+def walk(data: Any, kind: type = object) -> Iterator[tuple[list[Step], Step, Any]]:
+    """Yield the container's path, the key or index, and the value of each item of a type, at any depth.
 
     The path is one list that changes as the walk goes on, so copy it to keep it.
     """
@@ -19,7 +19,8 @@ def walk(data: Any) -> Iterator[tuple[list[Step], Step, Any]]:
     unfinished = [_items(data)] if isinstance(data, _CONTAINERS) else []
     while unfinished:
         for step, value in unfinished[-1]:
-            yield parents, step, value
+            if isinstance(value, kind):
+                yield parents, step, value
             if isinstance(value, _CONTAINERS):
                 parents.append(step)
                 unfinished.append(_items(value))

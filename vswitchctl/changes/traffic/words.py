@@ -147,6 +147,7 @@ def _span(first: object, last: object) -> str:
     return str(first) if first == last else f"{first}-{last}"
 
 
+@function_cache(maxsize=256)
 def describe_addresses(some: Ranges, usable: Ranges) -> str:
     """Return the prefixes of some addresses, or '' if they are all `usable` ones of their IP versions.
 
