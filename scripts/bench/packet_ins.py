@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import socket
 import struct
 import subprocess
@@ -109,9 +108,9 @@ def measure_controller(command: list[str], packets: int) -> float:
             controller.kill()
 
 
-def measure_codec(python: str, package: str, packets: int, libraries: str = "") -> float:
-    command = [python, str(CODEC), package, packet_in(1).hex(), str(packets)]
-    return float(subprocess.check_output(command, env={**os.environ, "PYTHONPATH": libraries}))
+def measure_codec(python: str, package: str, packets: int, *libraries: str) -> float:
+    command = [python, str(CODEC), package, packet_in(1).hex(), str(packets), *libraries]
+    return float(subprocess.check_output(command))
 
 
 def measure_round(ryu: Path | None, packets: int) -> dict[str, float]:

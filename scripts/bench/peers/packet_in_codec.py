@@ -1,7 +1,7 @@
 """Print the microseconds of CPU time in which a library parses a packet-in and builds its two answers.
 
-The arguments are `ryu` or `os_ken`, the message in hexadecimal, and the number of repetitions. The file must
-run on Ryu's Python 3.9 too.
+The arguments are `ryu` or `os_ken`, the message in hexadecimal, the number of repetitions, and further
+folders with libraries. The file must run on Ryu's Python 3.9 too.
 """
 
 import sys
@@ -29,4 +29,5 @@ def measure(package: str, data: bytes, repetitions: int) -> float:
 
 
 if __name__ == "__main__":
+    sys.path += sys.argv[4:]  # These come last, because Ryu's old setuptools does not run on a new Python.
     print(measure(sys.argv[1], bytes.fromhex(sys.argv[2]), int(sys.argv[3])))
