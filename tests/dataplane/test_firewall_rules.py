@@ -35,8 +35,8 @@ def nft_nat(rule, more=""):
     return f"nft 'table ip own {{ {more} chain in {{ type nat hook prerouting priority -100; {rule}; }}; }}'"
 
 
-def nft_bridge(rule):
-    return f"nft 'table bridge own {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}'"
+def nft_bridge(rule, more=""):
+    return f"nft 'table bridge own {{ {more} chain in {{ type filter hook input priority 0; {rule}; }}; }}'"
 
 
 @pytest.mark.parametrize(
@@ -53,6 +53,21 @@ def nft_bridge(rule):
         (nat(f"PREROUTING ! -s 192.168.0.0/16 {DNAT}"), False),
         (nat("PREROUTING -i eth0 -j SUB", "SUB -j DEEP", f"DEEP {DNAT}"), False),
         (nat(f"OUTPUT {DNAT}"), False),
+        (nat(f"PREROUTING -s 203.0.113.0/24 {DNAT}"), False),
+        (nat(f"PREROUTING -s 192.168.122.7 {DNAT}"), True),
+        (nat("PREROUTING -j SUB", "SUB -i virbr0 -j RETURN", "SUB -j DEEP", f"DEEP {DNAT}"), False),
+        (nat("PREROUTING -j SUB", f"SUB {DNAT}", "SUB -i virbr0 -j RETURN"), True),
+        (nat("PREROUTING -j SUB", "SUB -i virbr0 -p udp -j RETURN", f"SUB {DNAT}"), True),
+        (nft_nat(f"iifname virbr0 counter return; {NFT_DNAT}"), False),
+        (nft_nat(f"iifname virbr0 udp dport 53 return; {NFT_DNAT}"), True),
+        (nft_nat(f"ip saddr {{ 203.0.113.1, 10.0.0.0/8 }} {NFT_DNAT}"), False),
+        (nft_nat(f"ip saddr 192.168.122.5-192.168.122.9 {NFT_DNAT}"), True),
+        (
+            nft_nat(
+                "iifname vmap { virbr0 : jump sub }; iifname eth9 jump sub", f"chain sub {{ {NFT_DNAT}; }};"
+            ),
+            True,
+        ),
         (nft_nat(f"iifname @ins {NFT_DNAT}", "set ins { type ifname; elements = { virbr0 }; };"), True),
         (nft_nat(f"ip daddr 192.0.2.1 jump {{ {NFT_DNAT}; }}"), True),
         (nft_nat("jump sub", f"chain sub {{ {NFT_DNAT}; }};"), True),
@@ -98,6 +113,18 @@ def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(rule, is_sk
         (iptables("FORWARD -i virbr1 -m physdev --physdev-in vnet+ -j DROP"), None),
         (iptables("FORWARD -m physdev --physdev-in vnet30 -j DROP"), None),
         (iptables("FORWARD -m physdev --physdev-is-in -j DROP"), None),
+        (iptables("INPUT -i virbr1 -j SUB", "SUB -m physdev --physdev-in vnet+ -j DROP"), None),
+        (iptables("FORWARD -i virbr1 -j SUB", "SUB -m physdev --physdev-out vnet+ -j DROP"), "vnet*"),
+        ("ip6tables -A INPUT -m physdev --physdev-in vnet3 -j DROP", "vnet3"),
+        (nft_bridge("iifname @taps drop", "set taps { type ifname; elements = { vnet3 }; };"), "vnet3"),
+        (nft_bridge("iifname @taps drop", "set taps { type ifname; elements = { vnet4 }; };"), None),
+        (
+            nft_bridge("iifname vmap @by", "map by { type ifname : verdict; elements = { vnet3 : drop }; };"),
+            "vnet3",
+        ),
+        (nft_bridge("iifname vmap { vnet3 : drop }"), "vnet3"),
+        (nft_bridge("iifname . ip daddr { vnet3 . 192.0.2.1 } drop"), "vnet3"),
+        (nft_bridge("ip daddr 192.0.2.1 jump { iifname vnet3 drop; }"), "vnet3"),
         ("ebtables -A FORWARD -o vnet+ -j DROP", "vnet*"),
         (nft_bridge("iifname { eth0, vnet3 } drop"), "vnet3"),
         (nft_bridge("ip saddr 192.168.122.20 drop"), None),
@@ -120,5 +147,5 @@ def test_a_rule_for_the_ports_of_another_bridge_is_not_found(monkeypatch, operat
         {"match": {"op": op, "left": {"meta": {"key": key}}, "right": name}} for op, key, name in matches
     ]
     rule = {"family": "bridge", "table": "own", "chain": "in", "expr": statements}
-    monkeypatch.setattr(bridge_rules, "list_ruleset", lambda _: [{"rule": rule}])
+    monkeypatch.setattr(bridge_rules, "list_ruleset", lambda *_, **__: [{"rule": rule}])
     assert bool(find_rule_for_ports("virbr0", ["vnet3"])) == is_found

@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
+from vswitchctl.drivers.firewall_chains import (
+    Chain,
+    Jump,
+    find_unreached,
+    group_rules,
+    list_base_chains,
+    list_iptables_rules,
+)
 from vswitchctl.drivers.through_host.table import list_ruleset
 
 _LEGACY_EBTABLES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
 """The modules of ebtables-legacy, from net/bridge/netfilter/Makefile of Linux."""
+
+_PORT_KEYS: Final = frozenset(("iifname", "oifname", "iif", "oif"))
 
 
 class NamedPort(NamedTuple):
@@ -69,29 +79,45 @@ def find_rule_for_ports(bridge: str, ports: Collection[str]) -> NamedPort | None
 
 
 def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
-    for chain, rules in group_rules(list_ruleset("bridge")).items():
+    """Yield every word of a rule that looks at the port, because sets and maps have many shapes."""
+    objects = list_ruleset("bridge", with_elements=True)
+    elements = {}
+    for entry in objects:
+        if named := entry.get("set") or entry.get("map"):
+            elements[named["table"], f"@{named['name']}"] = named.get("elem")
+    for chain, rules in group_rules(objects).items():
         for statements in rules:
-            demands = [one for one in statements if one.get("match", {}).get("op") == "=="]
-            bridges = list(_list_names(demands, "ibrname", "obrname"))
-            if not bridges or any(fnmatchcase(bridge, name) for name in bridges):
-                for name in _list_names(statements, "iifname", "oifname", "iif", "oif"):
-                    yield NamedPort(chain, name)
+            words = _list_words(statements)
+            if _PORT_KEYS.isdisjoint(words) or any(_excludes_bridge(one, bridge) for one in statements):
+                continue
+            words += _list_words([elements.get((chain.table, word)) for word in words])
+            yield from (NamedPort(chain, word) for word in words)
 
 
-def _list_names(statements: list[dict[str, Any]], *keys: str) -> Iterator[str]:
-    """Yield the device names with which a rule compares these meta keys."""
-    for statement in statements:
-        match statement.get("match"):
-            case {"left": {"meta": {"key": key}}, "right": {"set": names}} if key in keys:
-                yield from map(str, names)
-            case {"left": {"meta": {"key": key}}, "right": name} if key in keys:
-                yield str(name)
+def _list_words(data: object) -> list[str]:
+    text = re.sub(r"\\[nt]", " ", json.dumps(data))  # An anonymous chain is text with several lines.
+    return re.findall(r"[\w.*@-]+", text)
+
+
+def _excludes_bridge(statement: dict[str, Any], bridge: str) -> bool:
+    match statement.get("match"):
+        case {"op": "==", "left": {"meta": {"key": "ibrname" | "obrname"}}, "right": str(name)}:
+            return not name.startswith("@") and not fnmatchcase(bridge, name)
+    return False
 
 
 def _list_physdev_ports(bridge: str) -> Iterator[NamedPort]:
-    for chain, line in list_iptables_rules():
-        for direction, option in (("in", "i"), ("out", "o")):
+    rules = [*list_iptables_rules("ip"), *list_iptables_rules("ip6")]
+    for direction, option in (("in", "-i"), ("out", "-o")):
+        jumps = []
+        named = []
+        for chain, line in rules:
+            device = re.search(rf"(?<!!) {option} (\S+)", line)
+            may_match = device is None or fnmatchcase(bridge, device[1].replace("+", "*"))
+            if target := re.search(r" -[jg] (\S+)", line):
+                jumps.append(Jump(chain, chain._replace(name=target[1]), may_match))
             port = re.search(rf" --physdev-{direction} (\S+)", line)
-            device = re.search(rf"(?<!!) -{option} (\S+)", line)
-            if port and (device is None or fnmatchcase(bridge, device[1].replace("+", "*"))):
-                yield NamedPort(chain, port[1].replace("+", "*"))
+            if port and may_match:
+                named.append(NamedPort(chain, port[1].replace("+", "*")))
+        unreached = find_unreached(jumps)
+        yield from (port for port in named if port.chain not in unreached)

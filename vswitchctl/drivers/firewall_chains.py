@@ -41,6 +41,14 @@ class BaseChain(NamedTuple):
     policy: str
 
 
+class Jump(NamedTuple):
+    """A rule that leads to another chain. `may_match` is false if it excludes the packets in question."""
+
+    source: Chain
+    target: Chain
+    may_match: bool
+
+
 _Rules = dict[Chain, list[list[dict[str, Any]]]]
 """The statements of each rule of each chain."""
 
@@ -99,6 +107,16 @@ def list_base_chains(objects: list[dict[str, Any]], hooks: Collection[str]) -> I
             yield BaseChain(chain, base["hook"], base.get("policy", "accept"))
 
 
+def find_unreached(jumps: Collection[Jump]) -> set[Chain]:
+    """Return the chains to which rules jump, but none for the packets in question."""
+    unreached = {jump.target for jump in jumps}
+    while True:
+        reached = {jump.target for jump in jumps if jump.may_match and jump.source not in unreached}
+        if reached.isdisjoint(unreached):
+            return unreached
+        unreached -= reached
+
+
 def find_obstacles(device: str) -> list[str]:
     """Name the chains that drop forwarded IPv4 packets by default, unless a rule mentions the device."""
     try:
@@ -114,21 +132,21 @@ def find_obstacles(device: str) -> list[str]:
     return [] if is_mentioned else sorted(map(str, chains))
 
 
-def list_iptables_rules() -> Iterator[tuple[Chain, str]]:
-    """Yield each rule and policy that iptables-save prints, if it is installed. Raises ApplyError."""
-    program = locate_program("iptables-save")
+def list_iptables_rules(family: str = "ip") -> Iterator[tuple[Chain, str]]:
+    """Yield each rule and policy of iptables or ip6tables, if it is installed. Raises ApplyError."""
+    program = locate_program(f"{family}tables-save")
     if program is None:
         return
     try:
         printed = subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT)
     except (OSError, subprocess.SubprocessError) as error:
-        raise ApplyError(f"iptables-save failed: {error}") from error
+        raise ApplyError(f"{family}tables-save failed: {error}") from error
     table = ""
     for line in printed.splitlines():
         if line.startswith("*"):
             table = line.removeprefix("*")
         elif in_chain := re.match(r"(?:-A |:)(\S+)", line):
-            yield Chain("ip", table, in_chain[1]), _COMMENT.sub("", line)
+            yield Chain(family, table, in_chain[1]), _COMMENT.sub("", line)
 
 
 def _find_drops(chain: Chain, rules: _Rules, known: dict[Chain, set[bool]]) -> set[bool]:

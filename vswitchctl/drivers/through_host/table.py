@@ -55,8 +55,8 @@ def has_fib() -> bool:
     return True
 
 
-def list_ruleset(only_family: str | None = None) -> list[dict[str, Any]]:
-    """Return the objects of other programs' tables, without the elements of sets. Raises ApplyError.
+def list_ruleset(only_family: str | None = None, *, with_elements: bool = False) -> list[dict[str, Any]]:
+    """Return the objects of other programs' tables, by default with empty sets. Raises ApplyError.
 
     nft 1.0.6 can garble its JSON from a table with a flag onwards, so the held copy must never be listed.
     """
@@ -64,7 +64,7 @@ def list_ruleset(only_family: str | None = None) -> list[dict[str, Any]]:
     objects = []
     for family, name in dict.fromkeys((chain["family"], chain["table"]) for chain in chains):
         if not name.startswith("vswitchctl") and only_family in (None, family):
-            objects += _list({"table": {"family": family, "name": name}})
+            objects += _list({"table": {"family": family, "name": name}}, with_elements=with_elements)
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
         rule["expr"] = [_as_object(statement) for statement in rule.get("expr", ())]
     return objects
@@ -75,10 +75,11 @@ def _as_object(statement: dict[str, Any] | str) -> dict[str, Any]:
     return {"text": statement} if isinstance(statement, str) else statement
 
 
-def _list(what: dict[str, Any]) -> list[dict[str, Any]]:
+def _list(what: dict[str, Any], *, with_elements: bool = False) -> list[dict[str, Any]]:
     command = json.dumps({"nftables": [{"list": what}]})
+    options = ["--json"] if with_elements else ["--json", "--terse"]
     try:
-        return list(json.loads(_nft("--json", "--terse", "-f", "-", script=command))["nftables"])
+        return list(json.loads(_nft(*options, "-f", "-", script=command))["nftables"])
     except ValueError as error:
         raise ApplyError(f"nft printed invalid JSON: {error}") from error
 

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import json
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, NamedTuple
 
-from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
+from vswitchctl.drivers.firewall_chains import (
+    Chain,
+    Jump,
+    find_unreached,
+    group_rules,
+    list_base_chains,
+    list_iptables_rules,
+)
 from vswitchctl.drivers.through_host.routes import Address
 from vswitchctl.drivers.through_host.table import list_ruleset
 from vswitchctl.errors import ApplyError
@@ -37,10 +45,18 @@ class _Rule(NamedTuple):
     def admits(self, device: str) -> bool:
         """Check whether the rule may match the packets from a device. A named set begins with '@'."""
         names = map(str, self.wanted.get("iifname") or self.wanted.get("iif") or ["*"])
-        excluded = map(str, self.unwanted.get("iifname") or self.unwanted.get("iif") or [])
+        excluded = map(str, self.unwanted["iifname"])
         if any(fnmatchcase(device, name) for name in excluded):
             return False
         return any(name.startswith("@") or fnmatchcase(device, name) for name in names)
+
+    def admits_sources(self, subnet: IPv4Network | IPv6Network) -> bool:
+        """Check whether the rule may match the packets from any address of a subnet."""
+        excluded = filter(None, map(_read_prefix, self.unwanted.get("ip saddr", ())))
+        if any(subnet[0] in prefix and subnet[-1] in prefix for prefix in excluded):
+            return False
+        wanted = list(map(_read_prefix, self.wanted.get("ip saddr", ())))
+        return not wanted or any(prefix is None or prefix.overlaps(subnet) for prefix in wanted)
 
 
 def list_translated_ports(
@@ -58,8 +74,7 @@ def list_translated_ports(
 def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
     """Check whether a DNAT rule may lead from a device into a subnet. A named map begins with '@'."""
     for rule in _list_rules([device]):
-        excluded = rule.unwanted.get("ip saddr", ())
-        if any(_has(value, [subnet[0]]) and _has(value, [subnet[-1]]) for value in excluded):
+        if not rule.admits_sources(subnet):
             continue
         targets = re.findall(r"\d+\.\d+\.\d+\.\d+", rule.target)
         if "@" in rule.target or any(ip_address(target) in subnet for target in targets):
@@ -73,12 +88,11 @@ def _list_rules(devices: Collection[str]) -> Iterator[_Rule]:
         rules = [*_list_nftables_rules(), *_list_iptables_rules()]
     except ApplyError:  # An unreadable firewall must not block every forward.
         return
-    admitting = [rule for rule in rules if any(map(rule.admits, devices))]
-    # A chain is out of reach if rules jump to it, but none of them for these devices.
-    unreached = {rule.jump for rule in rules}
-    while reached := unreached & {rule.jump for rule in admitting if rule.chain not in unreached}:
-        unreached -= reached
-    yield from (rule for rule in admitting if rule.jump is None and rule.chain not in unreached)
+    jumps = [Jump(rule.chain, rule.jump, any(map(rule.admits, devices))) for rule in rules if rule.jump]
+    unreached = find_unreached(jumps)
+    for rule in rules:
+        if rule.jump is None and rule.chain not in unreached and any(map(rule.admits, devices)):
+            yield rule
 
 
 def _list_nftables_rules() -> Iterator[_Rule]:
@@ -87,21 +101,33 @@ def _list_nftables_rules() -> Iterator[_Rule]:
     for chain, rules in group_rules(objects).items():
         if chain in outgoing or chain.family == "ip6":
             continue
+        returned: list[Any] = []
         for statements in rules:
-            rule = _Rule(chain, _read_conditions(statements, "=="), _read_conditions(statements, "!="))
-            for statement in statements:
-                if jump := statement.get("jump") or statement.get("goto"):
-                    yield rule._replace(jump=chain._replace(name=jump["target"]))
-                elif "dnat" in statement or "dnat " in statement.get("text", ""):  # An anonymous chain.
-                    yield rule._replace(target=json.dumps(statement))
-                elif "redirect" in statement:
-                    yield rule
+            wanted = _read_conditions(statements, "==")
+            unwanted = _read_conditions(statements, "!=")
+            unwanted["iifname"] = [*returned, *unwanted.get("iifname", ()), *unwanted.get("iif", ())]
+            if [one for one in statements if "counter" not in one][1:] == [{"return": None}]:
+                returned += wanted.get("iifname", ())
+            yield from _list_actions(_Rule(chain, wanted, unwanted), statements)
+
+
+def _list_actions(rule: _Rule, statements: list[dict[str, Any]]) -> Iterator[_Rule]:
+    for statement in statements:
+        text = json.dumps(statement)
+        for name in re.findall(r'"(?:jump|goto)": {"target": "([^"]+)"', text):  # A map has several.
+            yield rule._replace(jump=rule.chain._replace(name=name))
+        if "dnat" in statement or "dnat " in statement.get("text", ""):  # An anonymous chain.
+            yield rule._replace(target=text)
+        elif "redirect" in statement:
+            yield rule
 
 
 def _list_iptables_rules() -> Iterator[_Rule]:
     """Read these from iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
+    returned = defaultdict[Chain, list[str]](list)
     for chain, line in list_iptables_rules():
-        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[dgijp])s? (\S+)", line))
+        returned[chain] += re.findall(r"^-A \S+ -i (\S+) -j RETURN$", line)
+        options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[dgijps])s? (\S+)", line))
         action = options.get("j") or options.get("g")
         if chain.table != "nat" or chain.name == "OUTPUT" or action is None:
             continue
@@ -110,10 +136,12 @@ def _list_iptables_rules() -> Iterator[_Rule]:
         wanted: _Conditions = {
             "iifname": [options.get("i", "+").replace("+", "*")],
             "ip daddr": [options.get("d", "0.0.0.0/0")],
+            "ip saddr": [options.get("s", "0.0.0.0/0")],
             f"{options.get('p')} dport": ports,
         }
+        excluded = [*returned[chain], *re.findall(r" ! -i (\S+)", line)]
         unwanted: _Conditions = {
-            "iifname": [name.replace("+", "*") for name in re.findall(r" ! -i (\S+)", line)],
+            "iifname": [name.replace("+", "*") for name in excluded],
             "ip saddr": re.findall(r" ! -s (\S+)", line),
         }
         if action in ("DNAT", "REDIRECT"):
@@ -134,10 +162,18 @@ def _read_conditions(statements: list[dict[str, Any]], operator: str) -> _Condit
 
 
 def _has(value: Any, addresses: Collection[Address]) -> bool:
-    """Check whether an address or a prefix has one of the addresses. A named set begins with '@'."""
-    if isinstance(value, dict):
-        value = "{addr}/{len}".format_map(value["prefix"]) if "prefix" in value else "@"
-    return not value.startswith("@") and any(address in ip_network(value) for address in addresses)
+    prefix = _read_prefix(value)
+    return prefix is not None and any(address in prefix for address in addresses)
+
+
+def _read_prefix(value: Any) -> IPv4Network | IPv6Network | None:
+    """Return None for anything but an address or a prefix, such as a range or a named set."""
+    if isinstance(value, dict) and "prefix" in value:
+        value = "{addr}/{len}".format_map(value["prefix"])
+    try:
+        return ip_network(value)
+    except ValueError:
+        return None
 
 
 def _read_ports(value: Any) -> range:
