@@ -149,6 +149,10 @@ def test_the_router_of_the_site_boots_while_guests_use_nat(
         if is_alone:
             stack.enter_context(unplugged(site, f"uplink{FIRST[-1]}-0"))
             site.wait_for_active(SECOND)
+            # A next hop that has never answered such a check gets an ARP probe.
+            earlier = len(requests.read_text())
+            check = f"who-has {ROUTER} tell 169.254."
+            until(lambda: check in requests.read_text()[earlier:], "the host checks the router", scaled(45))
         on_machine(site, "router", "ip", "address", "delete", f"{ROUTER}/24", "dev", "eth0")
         earlier = len(requests.read_text())
         asks = f"who-has {ROUTER} "
