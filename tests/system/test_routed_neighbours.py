@@ -162,7 +162,7 @@ def test_silent_machines_and_a_guest_connect_to_each_other_as_the_acls_allow(sit
 
 
 def test_every_bridge_learns_from_a_request_for_the_gateway_without_the_daemon(site: Stack) -> None:
-    assert reaches("web1", FREE[0])
+    assert reaches("web1", FREE[0], interval=scaled(1))  # The daemon must first find the machine.
     inside("ip", "neighbour", "flush", "all", namespace="nas")
     with server("web1", 80):
         site.kill_daemon()
