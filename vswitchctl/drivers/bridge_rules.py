@@ -45,7 +45,8 @@ def find_bridge_rule(port: str) -> Chain | None:
         if policy == "drop":
             return chain
         for statements in rules[chain]:
-            if not any(_excludes_port(statement, port) for statement in statements):
+            # libvirt's network filters name another port.
+            if not any(_excludes_device(statement, port, "iifname") for statement in statements):
                 return chain
     return next((chain for chain, line in list_iptables_rules() if _filters_by_port(line, port)), None)
 
@@ -61,12 +62,12 @@ def _filters_by_port(line: str, port: str) -> bool:
     return named is None or fnmatchcase(port, named[1].replace("+", "*"))
 
 
-def _excludes_port(statement: dict[str, Any], port: str) -> bool:
-    """Check whether a statement matches another port by name, as libvirt's network filters do."""
+def _excludes_device(statement: dict[str, Any], device: str, *keys: str) -> bool:
+    """Check whether a statement demands another device for one of the meta keys."""
     match statement.get("match"):
-        case {"op": "==", "left": {"meta": {"key": "iifname"}}, "right": str(name)}:
+        case {"op": "==", "left": {"meta": {"key": key}}, "right": str(name)} if key in keys:
             is_set = name.startswith("@")
-            return not is_set and not fnmatchcase(port, name)
+            return not is_set and not fnmatchcase(device, name)
     return False
 
 
@@ -88,7 +89,8 @@ def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
     for chain, rules in group_rules(objects).items():
         for statements in rules:
             words = _list_words(statements)
-            if _PORT_KEYS.isdisjoint(words) or any(_excludes_bridge(one, bridge) for one in statements):
+            is_elsewhere = any(_excludes_device(one, bridge, "ibrname", "obrname") for one in statements)
+            if is_elsewhere or _PORT_KEYS.isdisjoint(words):
                 continue
             words += _list_words([elements.get((chain.table, word)) for word in words])
             yield from (NamedPort(chain, word) for word in words)
@@ -97,13 +99,6 @@ def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
 def _list_words(data: object) -> list[str]:
     text = re.sub(r"\\[nt]", " ", json.dumps(data))  # An anonymous chain is text with several lines.
     return re.findall(r"[\w.*@-]+", text)
-
-
-def _excludes_bridge(statement: dict[str, Any], bridge: str) -> bool:
-    match statement.get("match"):
-        case {"op": "==", "left": {"meta": {"key": "ibrname" | "obrname"}}, "right": str(name)}:
-            return not name.startswith("@") and not fnmatchcase(bridge, name)
-    return False
 
 
 def _list_physdev_ports(bridge: str) -> Iterator[NamedPort]:
