@@ -1,13 +1,21 @@
 """What the daemon reads from the real rules of nftables and iptables."""
 
+import os
 from ipaddress import ip_network
 
 import pytest
 
 from tests.support.commands import run
+from tests.support.samples.adoption import DEFAULT
 from vswitchctl.drivers import bridge_rules
 from vswitchctl.drivers.bridge_rules import find_bridge_rule, find_rule_for_ports
+from vswitchctl.drivers.firewall_chains import find_dropping_chains
 from vswitchctl.drivers.through_host.translated_ports import translates_into
+from vswitchctl.errors import UserError
+from vswitchctl.features.adoption.candidates import Candidate
+from vswitchctl.features.adoption.draft import write_draft
+from vswitchctl.model.state.host_network import HostNetwork
+from vswitchctl.model.state.resources import Device
 
 pytestmark = pytest.mark.ci
 
@@ -149,3 +157,36 @@ def test_a_rule_for_the_ports_of_another_bridge_is_not_found(monkeypatch, operat
     rule = {"family": "bridge", "table": "own", "chain": "in", "expr": statements}
     monkeypatch.setattr(bridge_rules, "list_ruleset", lambda *_, **__: [{"rule": rule}])
     assert bool(find_rule_for_ports("virbr0", ["vnet3"])) == is_found
+
+
+@pytest.mark.parametrize("program", ["nft", "iptables-save", "ip6tables-save"])
+def test_nothing_is_adopted_while_a_part_of_the_firewall_cannot_be_read(monkeypatch, tmp_path, program):
+    device = Device(tap=False, mac=DEFAULT.mac, mtu=1500, up=True, addresses=frozenset())
+    arguments = Candidate("virbr0", DEFAULT, ()), device, HostNetwork(), ()
+    assert write_draft(*arguments).checks == ()
+    (tmp_path / program).symlink_to("/bin/false")
+    with monkeypatch.context() as broken, pytest.raises(UserError, match=f"cannot be read.*{program} failed"):
+        broken.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        write_draft(*arguments)
+
+
+@pytest.mark.parametrize(
+    ("rule", "kind"),
+    [
+        ("jump closed", "by_default"),
+        ("iifname eth0 goto closed", "selectively"),
+        ("iifname vmap { eth0 : jump closed, eth1 : accept }", "selectively"),
+        ("tcp dport vmap { 22 : drop, 80 : accept }", "selectively"),
+        ("tcp dport vmap { 1-9 comment low : accept, * : drop }", "selectively"),
+        ("iifname vmap @by", "selectively"),
+        ("iifname vmap { eth0 : jump open, eth1 : accept }", None),
+        ("iifname vmap { drop0 : accept }", None),
+    ],
+)
+def test_a_chain_drops_packets_also_through_a_verdict_map(rule, kind):
+    others = "chain closed { drop; }; chain open { accept; }"
+    verdicts = "map by { type ifname : verdict; elements = { eth0 : drop }; }"
+    base = f"chain through {{ type filter hook forward priority 0; {rule}; }}"
+    run("nft", f"table inet own {{ {others}; {verdicts}; {base}; }}")
+    found = {kind: chains for kind, chains in find_dropping_chains("forward")._asdict().items() if chains}
+    assert found == ({kind: [("inet", "own", "through")]} if kind else {})

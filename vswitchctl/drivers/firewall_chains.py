@@ -107,6 +107,12 @@ def list_base_chains(objects: list[dict[str, Any]], hooks: Collection[str]) -> I
             yield BaseChain(chain, base["hook"], base.get("policy", "accept"))
 
 
+def list_targets(chain: Chain, statement: dict[str, Any]) -> list[Chain]:
+    """Return the chains to which a statement of a chain jumps. A verdict map can have several."""
+    names = re.findall(r'"(?:jump|goto)": {"target": "([^"]+)"', json.dumps(statement))
+    return [chain._replace(name=name) for name in names]
+
+
 def find_unreached(jumps: Collection[Jump]) -> set[Chain]:
     """Return the chains to which rules jump, but none for the packets in question."""
     unreached = {jump.target for jump in jumps}
@@ -155,17 +161,24 @@ def _find_drops(chain: Chain, rules: _Rules, known: dict[Chain, set[bool]]) -> s
         return known[chain]
     drops = known.setdefault(chain, set())
     for statements in rules[chain]:
-        is_for_all = not any(_extension(one, "match") or "match" in one for one in statements)
+        is_for_all = not any(_extension(one, "match") or one.keys() & {"match", "vmap"} for one in statements)
         for statement in statements:
-            jump = statement.get("jump") or statement.get("goto")
-            if jump:
-                behind = _find_drops(chain._replace(name=jump["target"]), rules, known)
+            for target in list_targets(chain, statement):
+                behind = _find_drops(target, rules, known)
                 drops.update(is_for_all and one for one in behind)
-            elif statement.keys() & {"drop", "reject"} or _extension(statement, "target") == "REJECT":
+            if statement.keys() & {"drop", "reject"} or _extension(statement, "target") == "REJECT":
                 drops.add(is_for_all)
-            elif re.search(r"\b(drop|reject)\b", statement.get("text", "")):  # An anonymous chain.
+            elif _may_contain_drop(statement):
                 drops.add(False)
     return drops
+
+
+def _may_contain_drop(statement: dict[str, Any]) -> bool:
+    """Check an anonymous chain or a verdict map. The elements of a named map are not listed."""
+    if "vmap" in statement:
+        verdicts = statement["vmap"]["data"]
+        return isinstance(verdicts, str) or '{"drop": null}' in json.dumps(verdicts)
+    return re.search(r"\b(drop|reject)\b", statement.get("text", "")) is not None
 
 
 def _extension(statement: dict[str, Any], kind: str) -> str:

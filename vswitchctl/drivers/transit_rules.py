@@ -11,7 +11,6 @@ from typing import Any, Final, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
 from vswitchctl.drivers.through_host.table import list_ruleset
-from vswitchctl.errors import ApplyError
 
 _TRANSIT_HOOKS: Final = ("ingress", "prerouting", "forward", "postrouting", "egress")
 _LOCAL_HOOKS: Final = ("input", "output")
@@ -30,16 +29,11 @@ class TransitChains(NamedTuple):
 
     routed: list[str]
     bridged: list[str]
-    problem: str = ""
-    """Why the firewall cannot be read."""
 
 
 def find_transit_chains() -> TransitChains:
-    """Return the chains that do more than accept, except libvirt's and vswitchctl's."""
-    try:
-        chains = sorted({*_nftables_chains(), *_iptables_chains()})
-    except ApplyError as error:
-        return TransitChains([], [], str(error))
+    """Return the chains that do more than accept, except libvirt's and vswitchctl's. Raises ApplyError."""
+    chains = sorted({*_nftables_chains(), *_iptables_chains()})
     routed = [chain for chain in chains if chain.family in ("ip", "inet")]
     return TransitChains(
         routed=[str(chain) for chain in routed if chain.table != "nat"],

@@ -17,6 +17,7 @@ from vswitchctl.drivers.firewall_chains import (
     group_rules,
     list_base_chains,
     list_iptables_rules,
+    list_targets,
 )
 from vswitchctl.drivers.through_host.routes import Address
 from vswitchctl.drivers.through_host.table import list_ruleset
@@ -113,11 +114,10 @@ def _list_nftables_rules() -> Iterator[_Rule]:
 
 def _list_actions(rule: _Rule, statements: list[dict[str, Any]]) -> Iterator[_Rule]:
     for statement in statements:
-        text = json.dumps(statement)
-        for name in re.findall(r'"(?:jump|goto)": {"target": "([^"]+)"', text):  # A map has several.
-            yield rule._replace(jump=rule.chain._replace(name=name))
+        for target in list_targets(rule.chain, statement):
+            yield rule._replace(jump=target)
         if "dnat" in statement or "dnat " in statement.get("text", ""):  # An anonymous chain.
-            yield rule._replace(target=text)
+            yield rule._replace(target=json.dumps(statement))
         elif "redirect" in statement:
             yield rule
 

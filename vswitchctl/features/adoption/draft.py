@@ -41,22 +41,27 @@ def write_draft(
     candidate: Candidate, device: Device, host: HostNetwork, topologies: Collection[str]
 ) -> StarterView:
     """Return the file for a candidate, whose bridge is `device`. Raises UserError."""
-    _refuse_rules_for_taps(candidate)
+    try:
+        _refuse_rules_for_taps(candidate)
+        bypassed = tuple(_describe_bypassed_rules())
+    except ApplyError as error:
+        raise UserError(
+            f"cannot adopt '{candidate.name}', because the firewall cannot be read, and may have rules that "
+            f"would stop matching the VMs: {error.message}",
+            error.remedy or "run that program as root to see why it fails, and try again when it works",
+        ) from error
     draft = _Draft(candidate, host, topologies)
     if candidate.network is None:
         draft.describe_bridge(device, host)
     else:
         draft.describe_network(candidate.network)
-    return draft.finish()
+    return draft.finish(bypassed)
 
 
 def _refuse_rules_for_taps(candidate: Candidate) -> None:
     """Raise UserError if a firewall rule would stop matching, because it names a TAP device that moves."""
     taps = {nic.device for _, nic in candidate.guests if nic.device and not name_bridge_settings(nic)}
-    try:
-        named = find_rule_for_ports(candidate.bridge, {*taps, _FUTURE_TAP})
-    except ApplyError:
-        return  # A note says that the firewall cannot be read.
+    named = find_rule_for_ports(candidate.bridge, {*taps, _FUTURE_TAP})
     if named is not None:
         raise UserError(
             f"cannot adopt '{candidate.name}', because a rule in the firewall's chain {named.chain} selects "
@@ -137,7 +142,7 @@ class _Draft:
             )
         self._notes.append(f"A VM that you create later stays in {bridge} until you add it to the file.")
 
-    def finish(self) -> StarterView:
+    def finish(self, firewall_notes: tuple[str, ...]) -> StarterView:
         sections = {
             "name": self._topology,
             "networks": {self._name: self._network},
@@ -150,7 +155,7 @@ class _Draft:
             indent = key.removesuffix(key.lstrip())
             text = text.replace(f"\n{key}:", f"\n{indent}# {comment}\n{key}:", 1)
         text = f"# To give the VMs back, run: vswitchctl destroy {self._topology}\n{text}"
-        notes = (*self._notes, *_describe_bypassed_rules())
+        notes = (*self._notes, *firewall_notes)
         return StarterView(file=f"{self._topology}.yaml", text=text, checks=notes)
 
 
@@ -158,10 +163,8 @@ def _describe_bypassed_rules() -> Iterator[str]:
     """Yield notes if the host's firewall may act inside the Linux bridge, which the VMs leave."""
     chains = find_transit_chains()
     names = chains.bridged + chains.routed if filters_bridges(4) else chains.bridged
-    if chains.problem:
-        remedy = f"Check its rules, which cannot be read ({chains.problem})."
-    elif names:
-        remedy = f"If it has such rules in {list_some(names)}, add them to the ACL 'vms' first."
-    else:
-        return
-    yield f"The host's firewall can no longer filter between the VMs, or by a VM's bridge port. {remedy}"
+    if names:
+        yield (
+            "The host's firewall can no longer filter between the VMs, or by a VM's bridge port. "
+            f"If it has such rules in {list_some(names)}, add them to the ACL 'vms' first."
+        )
