@@ -1,7 +1,8 @@
 """What the daemon reads from the real rules of nftables and iptables."""
 
 import os
-from ipaddress import ip_network
+from ipaddress import ip_address, ip_network
+from pathlib import Path
 
 import pytest
 
@@ -10,10 +11,11 @@ from tests.support.samples.adoption import DEFAULT
 from vswitchctl.drivers import bridge_rules
 from vswitchctl.drivers.bridge_rules import find_bridge_rule, find_rule_for_ports
 from vswitchctl.drivers.firewall_chains import find_dropping_chains
-from vswitchctl.drivers.through_host.translated_ports import translates_into
+from vswitchctl.drivers.syscalls import setns, unshare
+from vswitchctl.drivers.through_host.translated_ports import list_translated_ports, translates_into
 from vswitchctl.errors import UserError
+from vswitchctl.features.adoption import draft
 from vswitchctl.features.adoption.candidates import Candidate
-from vswitchctl.features.adoption.draft import write_draft
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.resources import Device
 
@@ -21,12 +23,17 @@ pytestmark = pytest.mark.ci
 
 DNAT = "-p tcp --dport 8080 -j DNAT --to 192.168.122.20:80"
 NFT_DNAT = "tcp dport 8080 dnat to 192.168.122.20:80"
+SUB = "chain sub { dnat to 192.168.122.20; };"
+PORT_MAP = "map to {{ type inet_service : ipv4_addr; elements = {{ 8080 : {} }}; }};"
 
 
 @pytest.fixture(autouse=True)
 def empty_firewall():
-    yield
-    run("nft", "flush", "ruleset")
+    """Use a new namespace, because a table of iptables-legacy cannot be deleted."""
+    with Path("/proc/thread-self/ns/net").open() as original:
+        unshare()
+        yield
+        setns(original.fileno())
 
 
 def iptables(*rules, table="filter"):
@@ -82,11 +89,54 @@ def nft_bridge(rule, more=""):
         (nft_nat("iifname eth0 jump sub", f"chain sub {{ {NFT_DNAT}; }};"), False),
         (nft_nat(f"iifname != {{ virbr0, virbr1 }} {NFT_DNAT}"), False),
         (nft_nat(f"ip saddr != 192.168.122.0/24 {NFT_DNAT}"), False),
+        (nat("PREROUTING -s 203.0.113.0/24 -j SUB", f"SUB {DNAT}"), False),
+        (nft_nat("iifname vmap { wg0 : jump sub }", SUB), False),
+        (nft_nat("dnat to tcp dport map @to", PORT_MAP.format("192.168.122.20")), True),
+        (nft_nat("dnat to tcp dport map @to", PORT_MAP.format("10.0.0.1")), False),
+        (nft_nat("dnat to numgen inc mod 2 map { 0 : 10.0.0.1, 1 : 192.168.122.20 }"), True),
     ],
 )
 def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules, leads_back):
     run("sh", "-ec", rules)
     assert translates_into(ip_network("192.168.122.0/24"), "virbr0") == leads_back
+
+
+@pytest.mark.parametrize(
+    ("rules", "ports"),
+    [
+        (nat(f"PREROUTING {DNAT}"), {"tcp 8080"}),
+        (
+            nat("PREROUTING -p udp --dport 53 -j SUB", "SUB -j DEEP", "DEEP -p udp -j DNAT --to :54"),
+            {"udp 53"},
+        ),
+        (nat("PREROUTING -d 10.96.0.1 -j SUB", f"SUB {DNAT}"), set()),
+        (nft_nat("dnat ip to tcp dport map { 8080 : 192.168.122.20 . 80 }"), {"tcp 8080"}),
+        (nft_nat("dnat to udp dport map { 7-8 comment old : 192.168.122.20 }"), {"udp 7", "udp 8"}),
+        (nft_nat("dnat to tcp dport map @to", PORT_MAP.format("10.0.0.1")), {"tcp 8080"}),
+        (
+            nft_nat(
+                "dnat to ip daddr . tcp dport map { 192.0.2.1 . 1 : 10.0.0.1, 192.0.2.2 . 2 : 10.0.0.1 }"
+            ),
+            {"tcp 1"},
+        ),
+        (nft_nat("tcp dport vmap { 8080 : jump sub, 22 : accept }", SUB), {"tcp 8080"}),
+        (nft_nat("tcp dport 8080 jump sub; tcp dport 8081 goto sub", SUB), {"tcp 8080", "tcp 8081"}),
+        (
+            nft_nat(
+                "tcp dport @web jump sub", f"set web {{ type inet_service; elements = {{ 80 }}; }}; {SUB}"
+            ),
+            {"tcp 80"},
+        ),
+        (nft_nat("tcp dport @web jump sub", f"set web {{ type inet_service; }}; {SUB}"), set()),
+        (nft_nat("meta l4proto { tcp, udp } th dport 53 jump sub", SUB), {"tcp 53", "udp 53"}),
+        (nft_nat("meta l4proto { udp, sctp } th dport 53 jump sub", SUB), {"udp 53"}),
+        (nft_nat("iifname vmap { wg0 : jump sub }", f"chain sub {{ {NFT_DNAT}; }};"), set()),
+    ],
+)
+def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rules, ports):
+    run("sh", "-ec", rules)
+    found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
+    assert {f"{one.protocol} {port}" for one in found for port in one.ports} == ports
 
 
 @pytest.mark.parametrize(
@@ -124,6 +174,9 @@ def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(rule, is_sk
         (iptables("INPUT -i virbr1 -j SUB", "SUB -m physdev --physdev-in vnet+ -j DROP"), None),
         (iptables("FORWARD -i virbr1 -j SUB", "SUB -m physdev --physdev-out vnet+ -j DROP"), "vnet*"),
         ("ip6tables -A INPUT -m physdev --physdev-in vnet3 -j DROP", "vnet3"),
+        ("iptables-legacy -A INPUT -m physdev --physdev-in vnet3 -j DROP", "vnet3"),
+        ("ip6tables-legacy -A INPUT -m physdev --physdev-in vnet3 -j DROP", "vnet3"),
+        (nft_bridge('iifname eth5 log prefix "*** bad " drop'), None),
         (nft_bridge("iifname @taps drop", "set taps { type ifname; elements = { vnet3 }; };"), "vnet3"),
         (nft_bridge("iifname @taps drop", "set taps { type ifname; elements = { vnet4 }; };"), None),
         (
@@ -144,6 +197,14 @@ def test_a_rule_that_names_a_port_of_the_bridge_is_found(rules, pattern):
     assert (named and named.pattern) == pattern
 
 
+@pytest.mark.parametrize("devices", ["device vnet3", "devices = { lo, vnet3 }"])
+def test_a_chain_that_is_hooked_to_a_port_is_found(devices):
+    run("ip", "tuntap", "add", "vnet3", "mode", "tap")
+    run("nft", f"table netdev own {{ chain in {{ type filter hook ingress {devices} priority 0; }}; }}")
+    assert find_rule_for_ports("virbr0", ["vnet3"]) == (("netdev", "own", "in"), "vnet3")
+    assert find_rule_for_ports("virbr0", ["vnet4"]) is None
+
+
 @pytest.mark.parametrize(
     ("operator", "bridge", "is_found"),
     [("==", "virbr0", True), ("==", "virbr1", False), ("!=", "virbr1", True)],
@@ -159,15 +220,40 @@ def test_a_rule_for_the_ports_of_another_bridge_is_not_found(monkeypatch, operat
     assert bool(find_rule_for_ports("virbr0", ["vnet3"])) == is_found
 
 
+def list_notes_of_adoption():
+    device = Device(tap=False, mac=DEFAULT.mac, mtu=1500, up=True, addresses=frozenset())
+    return draft.write_draft(Candidate("virbr0", DEFAULT, ()), device, HostNetwork(), ()).checks
+
+
 @pytest.mark.parametrize("program", ["nft", "iptables-save", "ip6tables-save"])
 def test_nothing_is_adopted_while_a_part_of_the_firewall_cannot_be_read(monkeypatch, tmp_path, program):
-    device = Device(tap=False, mac=DEFAULT.mac, mtu=1500, up=True, addresses=frozenset())
-    arguments = Candidate("virbr0", DEFAULT, ()), device, HostNetwork(), ()
-    assert write_draft(*arguments).checks == ()
-    (tmp_path / program).symlink_to("/bin/false")
-    with monkeypatch.context() as broken, pytest.raises(UserError, match=f"cannot be read.*{program} failed"):
+    assert list_notes_of_adoption() == ()
+    (tmp_path / program).write_text("#!/bin/sh\necho no memory >&2; exit 1")
+    (tmp_path / program).chmod(0o755)
+    with monkeypatch.context() as broken, pytest.raises(UserError, match=f"{program} failed: no memory"):
         broken.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        write_draft(*arguments)
+        list_notes_of_adoption()
+
+
+@pytest.mark.parametrize("filtered", [4, 6])
+@pytest.mark.parametrize(
+    ("rule", "versions", "chain"),
+    [
+        ("iptables -A FORWARD -s 192.168.122.7 -j DROP", {4}, "ip filter FORWARD"),
+        ("ip6tables -A FORWARD -s fe80::7 -j DROP", {6}, "ip6 filter FORWARD"),
+        (
+            "nft 'table inet t { chain f { type filter hook forward priority 0; drop; }; }'",
+            {4, 6},
+            "inet t f",
+        ),
+    ],
+)
+def test_an_adoption_names_the_chains_that_saw_the_bridges_packets(
+    monkeypatch, filtered, rule, versions, chain
+):
+    monkeypatch.setattr(draft, "filters_bridges", lambda version: version == filtered)
+    run("sh", "-ec", rule)
+    assert [chain in note for note in list_notes_of_adoption()] == [True] * (filtered in versions)
 
 
 @pytest.mark.parametrize(

@@ -153,7 +153,7 @@ def test_statements_that_nft_prints_as_text_can_be_read():
     run("nft", f"table inet own {{ {seen}; {chain}; }}")
     try:
         assert find_dropping_chains("forward") == ([], [("inet", "own", "through")])
-        assert find_transit_chains().routed == ["inet own through"]
+        assert find_transit_chains([4]) == ["inet own through"]
     finally:
         run("nft", "delete table inet own")
 
@@ -166,8 +166,8 @@ def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
     # nft reads freed memory when it prints the copy, and only sometimes fails.
     assert [entry["table"]["name"] for entry in list_ruleset() if "table" in entry] == ["filter"]
     assert list(map(str, find_dropping_chains("forward").by_default)) == ["inet filter forward"]
-    assert find_transit_chains().routed == ["inet filter forward"]
+    assert find_transit_chains([4]) == ["inet filter forward"]
     run("iptables", "-t", "nat", "-A", "PREROUTING", "-j", "DNAT", "--to", "192.0.2.1")
-    chains = find_transit_chains()
+    chains = find_transit_chains([4])
     run("nft", "delete", "table", "ip", "nat")
-    assert chains.routed == ["inet filter forward"]
+    assert chains == ["inet filter forward"]

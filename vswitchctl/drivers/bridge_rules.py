@@ -17,7 +17,7 @@ from vswitchctl.drivers.firewall_chains import (
     list_base_chains,
     list_iptables_rules,
 )
-from vswitchctl.drivers.through_host.table import list_ruleset
+from vswitchctl.drivers.through_host.table import list_hooked_devices, list_ruleset
 
 _LEGACY_EBTABLES: Final = ("ebtable_broute", "ebtable_filter", "ebtable_nat")
 """The modules of ebtables-legacy, from net/bridge/netfilter/Makefile of Linux."""
@@ -73,7 +73,7 @@ def _excludes_device(statement: dict[str, Any], device: str, *keys: str) -> bool
 
 def find_rule_for_ports(bridge: str, ports: Collection[str]) -> NamedPort | None:
     """Return a rule that selects one of a bridge's ports by its name. Raises ApplyError."""
-    for named in (*_list_nftables_ports(bridge), *_list_physdev_ports(bridge)):
+    for named in (*_list_nftables_ports(bridge), *_list_physdev_ports(bridge), *_list_hooked_ports()):
         if any(fnmatchcase(port, named.pattern) for port in ports):
             return named
     return None
@@ -88,12 +88,18 @@ def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
             elements[named["table"], f"@{named['name']}"] = named.get("elem")
     for chain, rules in group_rules(objects).items():
         for statements in rules:
-            words = _list_words(statements)
+            words = _list_words([one for one in statements if "log" not in one])
             is_elsewhere = any(_excludes_device(one, bridge, "ibrname", "obrname") for one in statements)
             if is_elsewhere or _PORT_KEYS.isdisjoint(words):
                 continue
             words += _list_words([elements.get((chain.table, word)) for word in words])
             yield from (NamedPort(chain, word) for word in words)
+
+
+def _list_hooked_ports() -> Iterator[NamedPort]:
+    for chain, _, _ in list_base_chains(list_ruleset("netdev"), ("ingress", "egress")):
+        for device in list_hooked_devices(chain.table, chain.name):
+            yield NamedPort(chain, device)
 
 
 def _list_words(data: object) -> list[str]:

@@ -139,20 +139,28 @@ def find_obstacles(device: str) -> list[str]:
 
 
 def list_iptables_rules(family: str = "ip") -> Iterator[tuple[Chain, str]]:
-    """Yield each rule and policy of iptables or ip6tables, if it is installed. Raises ApplyError."""
-    program = locate_program(f"{family}tables-save")
-    if program is None:
-        return
-    try:
-        printed = subprocess.check_output([program], text=True, errors="replace", timeout=TIMEOUT)
-    except (OSError, subprocess.SubprocessError) as error:
-        raise ApplyError(f"{family}tables-save failed: {error}") from error
+    """Yield each rule and policy of iptables or ip6tables, in both backends. Raises ApplyError."""
+    paths = (locate_program(f"{family}tables{backend}-save") for backend in ("", "-nft", "-legacy"))
+    programs = {Path(path).resolve(): path for path in paths if path}  # The first links to one of the others.
+    printed = "".join(map(_save_rules, programs.values()))
     table = ""
     for line in printed.splitlines():
         if line.startswith("*"):
             table = line.removeprefix("*")
         elif in_chain := re.match(r"(?:-A |:)(\S+)", line):
             yield Chain(family, table, in_chain[1]), _COMMENT.sub("", line)
+
+
+def _save_rules(program: str) -> str:
+    try:
+        saved = subprocess.run(
+            [program], capture_output=True, text=True, errors="replace", timeout=TIMEOUT, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise ApplyError(f"{program} failed: {error}") from error
+    if saved.returncode:
+        raise ApplyError(f"{program} failed: {' '.join(saved.stderr.split())}")
+    return saved.stdout
 
 
 def _find_drops(chain: Chain, rules: _Rules, known: dict[Chain, set[bool]]) -> set[bool]:

@@ -6,10 +6,16 @@ A rule can select a VM through a set, a mark or a device pattern, so its conditi
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from typing import Any, Final, NamedTuple
+from collections.abc import Collection, Iterator
+from typing import Any, Final
 
-from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
+from vswitchctl.drivers.firewall_chains import (
+    VERSIONS_OF_FAMILY,
+    Chain,
+    group_rules,
+    list_base_chains,
+    list_iptables_rules,
+)
 from vswitchctl.drivers.through_host.table import list_ruleset
 
 _TRANSIT_HOOKS: Final = ("ingress", "prerouting", "forward", "postrouting", "egress")
@@ -24,21 +30,16 @@ _HARMLESS_LINE: Final = re.compile(
 """A line of iptables-save that only accepts, or that libvirt has written."""
 
 
-class TransitChains(NamedTuple):
-    """The chains that see routed IPv4 packets, and those that see the frames of a bridge or a device."""
+def find_transit_chains(versions: Collection[int]) -> list[str]:
+    """Name the chains that do more than accept, except libvirt's and vswitchctl's. Raises ApplyError.
 
-    routed: list[str]
-    bridged: list[str]
-
-
-def find_transit_chains() -> TransitChains:
-    """Return the chains that do more than accept, except libvirt's and vswitchctl's. Raises ApplyError."""
+    The chains see either the routed packets of one of the IP versions, or the frames of a bridge or a device.
+    """
     chains = sorted({*_nftables_chains(), *_iptables_chains()})
-    routed = [chain for chain in chains if chain.family in ("ip", "inet")]
-    return TransitChains(
-        routed=[str(chain) for chain in routed if chain.table != "nat"],
-        bridged=[str(chain) for chain in chains if chain.family in _LINK_FAMILIES],
-    )
+    bridged = [chain for chain in chains if chain.family in _LINK_FAMILIES]
+    families = [family for family, seen in VERSIONS_OF_FAMILY.items() if set(seen).intersection(versions)]
+    routed = [chain for chain in chains if chain.family in families and chain.table != "nat"]
+    return [str(chain) for chain in (*bridged, *routed)]
 
 
 def _nftables_chains() -> Iterator[Chain]:
@@ -66,6 +67,6 @@ def _is_harmless(statement: dict[str, Any]) -> bool:
 
 def _iptables_chains() -> Iterator[Chain]:
     """Cover the legacy backend, which nft cannot see, and the rules that were added to libvirt's chains."""
-    for chain, line in list_iptables_rules():
+    for chain, line in (*list_iptables_rules("ip"), *list_iptables_rules("ip6")):
         if _TRANSIT_CHAIN.fullmatch(chain.name) and not _HARMLESS_LINE.search(line):
             yield chain

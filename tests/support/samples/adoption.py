@@ -8,7 +8,6 @@ from unittest.mock import patch
 
 from tests.support.samples.changed_shop import stored
 from tests.support.samples.observed_nics import URI, domain, nic
-from vswitchctl.drivers.transit_rules import TransitChains
 from vswitchctl.features.adoption import draft
 from vswitchctl.features.adoption.candidates import Candidate, Guest
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
@@ -36,7 +35,7 @@ _HOST = HostNetwork(interfaces=(HostInterface("br0", addresses=(IPv4Interface("1
 def _write(candidate: Candidate) -> StarterView:
     device = Device(tap=False, mac="52:54:00:0a:cd:21", mtu=1500, up=True, addresses=frozenset())
     with (
-        patch.object(draft, "find_transit_chains", lambda: TransitChains([], [])),
+        patch.object(draft, "find_transit_chains", return_value=[]),
         patch.object(draft, "find_rule_for_ports", return_value=None),
     ):
         return draft.write_draft(candidate, device, _HOST, ())

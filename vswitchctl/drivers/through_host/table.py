@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from contextlib import suppress
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from vswitchctl.distribution import NFTABLES, install_remedy, locate_program
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, has_table, read_generation
@@ -68,6 +69,19 @@ def list_ruleset(only_family: str | None = None, *, with_elements: bool = False)
     for rule in (entry["rule"] for entry in objects if "rule" in entry):
         rule["expr"] = [_as_object(statement) for statement in rule.get("expr", ())]
     return objects
+
+
+def list_elements(kind: Literal["set", "map"], family: str, table: str, name: str) -> list[Any]:
+    """Return the elements of a named set or map. Raises ApplyError."""
+    *_, listed = _list({kind: {"family": family, "table": table, "name": name}}, with_elements=True)
+    return list(listed[kind].get("elem", ()))
+
+
+def list_hooked_devices(table: str, chain: str) -> list[str]:
+    """Return the devices of a base chain in the family netdev, which nft 1.0.6 omits from its JSON."""
+    printed = _nft("--terse", "list", "chain", "netdev", table, chain)
+    devices = re.search(r" devices? (.*?) priority ", printed)
+    return re.findall(r'[^\s={},"]+', devices[1]) if devices else []
 
 
 def _as_object(statement: dict[str, Any] | str) -> dict[str, Any]:

@@ -67,7 +67,8 @@ def _refuse_rules_for_taps(candidate: Candidate) -> None:
             f"cannot adopt '{candidate.name}', because a rule in the firewall's chain {named.chain} selects "
             f"VMs by the bridge port '{named.pattern}', and would stop matching when they leave "
             f"{candidate.bridge}",
-            "select the VMs by their addresses instead, or remove the rule and write it as an ACL",
+            "remove the rule and write it as an ACL. If it does not concern the traffic between the VMs, "
+            "you can instead select them by their addresses",
         )
 
 
@@ -161,8 +162,7 @@ class _Draft:
 
 def _describe_bypassed_rules() -> Iterator[str]:
     """Yield notes if the host's firewall may act inside the Linux bridge, which the VMs leave."""
-    chains = find_transit_chains()
-    names = chains.bridged + chains.routed if filters_bridges(4) else chains.bridged
+    names = find_transit_chains([version for version in (4, 6) if filters_bridges(version)])
     if names:
         yield (
             "The host's firewall can no longer filter between the VMs, or by a VM's bridge port. "
