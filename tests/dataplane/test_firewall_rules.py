@@ -46,8 +46,13 @@ def nat(*rules):
     return iptables(*rules, table="nat")
 
 
-def nft_nat(rule, more=""):
-    return f"nft 'table ip own {{ {more} chain in {{ type nat hook prerouting priority -100; {rule}; }}; }}'"
+def named(kind, element):
+    return f"set named {{ type {kind}; elements = {{ {element} }}; }};"
+
+
+def nft_nat(rule, more="", family="ip"):
+    chain = f"chain in {{ type nat hook prerouting priority -100; {rule}; }}"
+    return f"nft 'table {family} own {{ {more} {chain}; }}'"
 
 
 def nft_bridge(rule, more=""):
@@ -128,6 +133,20 @@ def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules
             {"tcp 80"},
         ),
         (nft_nat("tcp dport @web jump sub", f"set web {{ type inet_service; }}; {SUB}"), set()),
+        (nft_nat(f"ip daddr @named {NFT_DNAT}", named("ipv4_addr", "192.0.2.1")), {"tcp 8080"}),
+        (nft_nat(f"ip daddr @named {NFT_DNAT}", named("ipv4_addr", "192.0.2.2")), set()),
+        (nft_nat(f"iifname @named {NFT_DNAT}", named("ifname", "eth0")), {"tcp 8080"}),
+        (nft_nat(f"iifname @named {NFT_DNAT}", named("ifname", "wg0")), set()),
+        (nft_nat(f"iifname != @named {NFT_DNAT}", named("ifname", "eth0")), set()),
+        (nft_nat(f"iifname @none {NFT_DNAT}", "set none { type ifname; };"), set()),
+        (nft_nat("meta l4proto @named th dport 53 jump sub", named("inet_proto", "udp") + SUB), {"udp 53"}),
+        (nft_nat("ip daddr . tcp dport { 192.0.2.1 . 8080 } jump sub", SUB), {"tcp 8080"}),
+        (nft_nat("ip daddr != 192.0.2.1 tcp dport 8080 jump sub", SUB), set()),
+        (nat(f"PREROUTING ! -d 192.0.2.0/24 {DNAT}"), set()),
+        (nft_nat("tcp dport 8080 dnat ip to 10.0.0.1", family="inet"), {"tcp 8080"}),
+        (nft_nat("tcp dport 8080 dnat ip6 to fd00::5", family="inet"), set()),
+        (nft_nat("meta nfproto ipv6 tcp dport 8080 redirect to 80", family="inet"), set()),
+        (nft_nat("ip6 daddr fd00::1 tcp dport 8080 redirect to 80", family="inet"), set()),
         (nft_nat("meta l4proto { tcp, udp } th dport 53 jump sub", SUB), {"tcp 53", "udp 53"}),
         (nft_nat("meta l4proto { udp, sctp } th dport 53 jump sub", SUB), {"udp 53"}),
         (nft_nat("iifname vmap { wg0 : jump sub }", f"chain sub {{ {NFT_DNAT}; }};"), set()),
@@ -193,15 +212,18 @@ def test_only_a_physdev_rule_that_may_judge_the_links_packets_counts(rule, is_sk
 )
 def test_a_rule_that_names_a_port_of_the_bridge_is_found(rules, pattern):
     run("sh", "-ec", rules)
-    named = find_rule_for_ports("virbr0", ["vnet3"])
-    assert (named and named.pattern) == pattern
+    found = find_rule_for_ports("virbr0", ["vnet3"])
+    assert (found and found.pattern) == pattern
 
 
-@pytest.mark.parametrize("devices", ["device vnet3", "devices = { lo, vnet3 }"])
-def test_a_chain_that_is_hooked_to_a_port_is_found(devices):
+@pytest.mark.parametrize(
+    ("family", "devices"),
+    [("netdev", "device vnet3"), ("netdev", "devices = { lo, vnet3 }"), ("inet", "device vnet3")],
+)
+def test_a_chain_that_is_hooked_to_a_port_is_found(family, devices):
     run("ip", "tuntap", "add", "vnet3", "mode", "tap")
-    run("nft", f"table netdev own {{ chain in {{ type filter hook ingress {devices} priority 0; }}; }}")
-    assert find_rule_for_ports("virbr0", ["vnet3"]) == (("netdev", "own", "in"), "vnet3")
+    run("nft", f"table {family} own {{ chain in {{ type filter hook ingress {devices} priority 0; }}; }}")
+    assert find_rule_for_ports("virbr0", ["vnet3"]) == ((family, "own", "in"), "vnet3")
     assert find_rule_for_ports("virbr0", ["vnet4"]) is None
 
 

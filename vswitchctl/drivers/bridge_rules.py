@@ -97,8 +97,8 @@ def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:
 
 
 def _list_hooked_ports() -> Iterator[NamedPort]:
-    for chain, _, _ in list_base_chains(list_ruleset("netdev"), ("ingress", "egress")):
-        for device in list_hooked_devices(chain.table, chain.name):
+    for chain, _, _ in list_base_chains(list_ruleset(), ("ingress", "egress")):
+        for device in list_hooked_devices(*chain):
             yield NamedPort(chain, device)
 
 

@@ -159,7 +159,8 @@ def _save_rules(program: str) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise ApplyError(f"{program} failed: {error}") from error
     if saved.returncode:
-        raise ApplyError(f"{program} failed: {' '.join(saved.stderr.split())}")
+        reason = " ".join(saved.stderr.split()) or f"exit code {saved.returncode}"
+        raise ApplyError(f"{program} failed: {reason}")
     return saved.stdout
 
 

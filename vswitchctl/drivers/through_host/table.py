@@ -77,9 +77,9 @@ def list_elements(kind: Literal["set", "map"], family: str, table: str, name: st
     return list(listed[kind].get("elem", ()))
 
 
-def list_hooked_devices(table: str, chain: str) -> list[str]:
-    """Return the devices of a base chain in the family netdev, which nft 1.0.6 omits from its JSON."""
-    printed = _nft("--terse", "list", "chain", "netdev", table, chain)
+def list_hooked_devices(family: str, table: str, chain: str) -> list[str]:
+    """Return the devices of a chain with the hook ingress or egress, which nft 1.0.6 omits from its JSON."""
+    printed = _nft("--terse", "list", "chain", family, table, chain)
     devices = re.search(r" devices? (.*?) priority ", printed)
     return re.findall(r'[^\s={},"]+', devices[1]) if devices else []
 
