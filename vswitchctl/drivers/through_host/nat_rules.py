@@ -7,7 +7,8 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
-from ipaddress import IPv4Network, IPv6Network, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
+from itertools import product
 from operator import attrgetter
 from typing import Any, Final, Literal, NamedTuple
 
@@ -26,6 +27,7 @@ from vswitchctl.runtime.grouping import group_by
 _Conditions = dict[str, list[Any]]
 """The values that a rule demands or excludes for each field, as in {'tcp dport': [80, 443]}."""
 
+_ANY_ADDRESS: Final = "0.0.0.0/0"
 _ACTION: Final = re.compile(r"\b(dnat|redirect|jump|goto|vmap|return)\b")
 
 
@@ -49,16 +51,19 @@ class NatRule(NamedTuple):
 
     def admits_sources(self, subnet: IPv4Network | IPv6Network) -> bool:
         """Check whether the rule may match the packets from any address of a subnet."""
-        excluded = filter(None, map(_read_prefix, self.unwanted.get("ip saddr", ())))
-        if any(subnet[0] in prefix and subnet[-1] in prefix for prefix in excluded):
+        first, last = int(subnet[0]), int(subnet[-1])
+        excluded = map(_read_addresses, self.unwanted.get("ip saddr", ()))
+        if any(first in span and last in span for span in excluded):
             return False
-        wanted = list(map(_read_prefix, self.wanted.get("ip saddr", ())))
-        return not wanted or any(prefix is None or prefix.overlaps(subnet) for prefix in wanted)
+        wanted = map(_read_addresses, self.wanted.get("ip saddr", [_ANY_ADDRESS]))
+        return any(span.start <= last and first < span.stop for span in wanted)
 
     def admits_destination(self, address: Address) -> bool:
-        if any(_has(value, address) for value in self.unwanted.get("ip daddr", ())):
+        excluded = map(_read_addresses, self.unwanted.get("ip daddr", ()))
+        if any(int(address) in span for span in excluded):
             return False
-        return any(_has(value, address) for value in self.wanted.get("ip daddr", ["0.0.0.0/0"]))
+        wanted = map(_read_addresses, self.wanted.get("ip daddr", [_ANY_ADDRESS]))
+        return any(int(address) in span for span in wanted)
 
     def list_ports(self, protocol: str) -> list[Any]:
         """Return the destination ports that the rule demands. Those of 'th' hold for any protocol."""
@@ -98,14 +103,32 @@ def _list_nftables_rules() -> Iterator[NatRule]:
             if not _ACTION.search(json.dumps(statements)):  # This saves listing the rule's sets.
                 continue
             wanted = _read_conditions(chain, statements, "==")
-            if wanted.get("nfproto") == ["ipv6"] or any(field.startswith("ip6 ") for field in wanted):
-                continue
             unwanted = _read_conditions(chain, statements, "!=")
+            if not _admits_ipv4(wanted, unwanted):
+                continue
             unwanted["iifname"] = [*returned, *unwanted.get("iifname", ()), *unwanted.get("iif", ())]
             if [one for one in statements if "counter" not in one][1:] == [{"return": None}]:
                 returned += wanted.get("iifname", ())
-            for statement in statements:
-                yield from _list_actions(NatRule(chain, wanted, unwanted), statement)
+            cases = _expand_concatenations(NatRule(chain, wanted, unwanted), statements)
+            for case, statement in product(cases, statements):
+                yield from _list_actions(case, statement)
+
+
+def _admits_ipv4(wanted: _Conditions, unwanted: _Conditions) -> bool:
+    if wanted.get("nfproto") == ["ipv6"] or unwanted.get("nfproto") == ["ipv4"]:
+        return False
+    return not any(field.startswith("ip6 ") for field in wanted)
+
+
+def _expand_concatenations(rule: NatRule, statements: list[dict[str, Any]]) -> list[NatRule]:
+    """Return a rule for each element of a match such as 'ip daddr . tcp dport { ... }'."""
+    cases = [rule]
+    for statement in statements:
+        match statement.get("match"):
+            case {"op": "==", "left": {"concat": _} as fields, "right": data}:
+                keys = _list_members(rule.chain, "set", data)
+                cases = [_demand(case, fields, key) for case, key in product(cases, keys)]
+    return cases
 
 
 def _list_actions(rule: NatRule, statement: dict[str, Any]) -> Iterator[NatRule]:
@@ -132,10 +155,14 @@ def _list_actions(rule: NatRule, statement: dict[str, Any]) -> Iterator[NatRule]
 
 def _list_cases(rule: NatRule, lookup: dict[str, Any]) -> Iterator[tuple[NatRule, Any]]:
     """Yield the rule with each key of a map as a further condition, and the value for that key."""
-    fields = [_name_field(field) for field in _split(lookup["key"])]
     for key, value in _list_members(rule.chain, "map", lookup["data"]):
-        conditions = {field: [part] for field, part in zip(fields, _split(key), strict=False)}
-        yield rule._replace(wanted=rule.wanted | conditions), value
+        yield _demand(rule, lookup["key"], key), value
+
+
+def _demand(rule: NatRule, fields: Any, key: Any) -> NatRule:
+    pairs = zip(_split(fields), _split(key), strict=False)
+    conditions = {_name_field(field): [part] for field, part in pairs}
+    return rule._replace(wanted=rule.wanted | conditions)
 
 
 def _list_members(chain: Chain, kind: Literal["set", "map"], data: Any) -> list[Any]:
@@ -198,26 +225,23 @@ def _list_iptables_rules() -> Iterator[NatRule]:
 def _read_conditions(chain: Chain, statements: list[dict[str, Any]], operator: str) -> _Conditions:
     conditions = {}
     for match in (statement["match"] for statement in statements if "match" in statement):
-        fields = [_name_field(field) for field in _split(match["left"])]
-        is_blocklist = fields[0].endswith(" saddr") and str(match["right"]).startswith("@")
-        if match["op"] != operator or is_blocklist:  # Such a set can be huge.
-            continue
-        members = [_split(member) for member in _list_members(chain, "set", match["right"])]
-        for position, field in enumerate(fields):
-            conditions[field] = [member[position] for member in members if len(member) == len(fields)]
+        field = _name_field(match["left"])
+        is_blocklist = field.endswith(" saddr") and str(match["right"]).startswith("@")  # It can be huge.
+        if field and match["op"] == operator and not is_blocklist:
+            members = _list_members(chain, "set", match["right"])
+            conditions[field] = [part for member in members for part in _split(member)]
     return conditions
 
 
-def _has(value: Any, address: Address) -> bool:
-    prefix = _read_prefix(value)
-    return prefix is not None and address in prefix
-
-
-def _read_prefix(value: Any) -> IPv4Network | IPv6Network | None:
-    """Return None for anything but an address or a prefix, such as a range."""
-    if isinstance(value, dict) and "prefix" in value:
-        value = "{addr}/{len}".format_map(value["prefix"])
+def _read_addresses(value: Any) -> range:
+    """Return the numbers of the addresses in a prefix or a range. Anything else may be any address."""
+    match value:
+        case {"range": [first, last]}:
+            return range(int(ip_address(first)), int(ip_address(last)) + 1)
+        case {"prefix": prefix}:
+            value = "{addr}/{len}".format_map(prefix)
     try:
-        return ip_network(value)
-    except ValueError:
-        return None
+        network = ip_network(value)
+    except ValueError:  # This is the wildcard of a map, or a mask of iptables that is no prefix.
+        network = ip_network(_ANY_ADDRESS)
+    return range(int(network[0]), int(network[-1]) + 1)
