@@ -23,6 +23,8 @@ pytestmark = pytest.mark.ci
 
 DNAT = "-p tcp --dport 8080 -j DNAT --to 192.168.122.20:80"
 NFT_DNAT = "tcp dport 8080 dnat to 192.168.122.20:80"
+ALL = "-j DNAT --to 192.168.122.20"
+NFT_ALL = "dnat to 192.168.122.20"
 SUB = "chain sub { dnat to 192.168.122.20; };"
 PORT_MAP = "map to {{ type inet_service : ipv4_addr; elements = {{ 8080 : {} }}; }};"
 
@@ -156,6 +158,7 @@ def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules
         (nft_nat(f"ip daddr 192.0.2.2-192.0.2.6 {NFT_DNAT}"), set()),
         (nft_nat(f"ip daddr != {{ 192.0.2.1-192.0.2.6, 10.0.0.1 }} {NFT_DNAT}"), set()),
         (nft_nat("meta nfproto != ipv4 tcp dport 8080 redirect to 80", family="inet"), set()),
+        (nft_nat("ip protocol . th dport { tcp . 80, udp . 53 } jump sub", SUB), {"tcp 80", "udp 53"}),
         (nft_nat("ip daddr != 192.0.2.1 tcp dport 8080 jump sub", SUB), set()),
         (nat(f"PREROUTING ! -d 192.0.2.0/24 {DNAT}"), set()),
         (nft_nat("tcp dport 8080 dnat ip to 10.0.0.1", family="inet"), {"tcp 8080"}),
@@ -171,6 +174,34 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
     run("sh", "-ec", rules)
     found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
     assert {f"{one.protocol} {port}" for one in found for port in one.ports} == ports
+
+
+@pytest.mark.parametrize(
+    ("rules", "ports"),
+    [
+        (nft_nat(f"ip daddr 192.0.2.1 counter {NFT_ALL}"), {"tcp 22", "tcp 80", "udp 22", "udp 80"}),
+        (nft_nat(f"iifname eth0 tcp dport != {{ 21-22, 443 }} {NFT_ALL}"), {"tcp 80"}),
+        (nft_nat("ip protocol udp jump sub", SUB), {"udp 22", "udp 80"}),
+        (nft_nat("tcp dport != 22 jump sub", SUB), {"tcp 80"}),
+        (nat(f"PREROUTING -i eth0 -p tcp ! --dport 22 {ALL}"), {"tcp 80"}),
+        (nat("PREROUTING -p udp -m multiport ! --dports 7,80:90 -j SUB", f"SUB {ALL}"), {"udp 22"}),
+        (nat(f"PREROUTING -d 192.0.2.2 {ALL}"), set()),
+        (nat(f"PREROUTING -p icmp {ALL}"), set()),
+        (nat(f"PREROUTING -m mark --mark 7 {ALL}"), set()),
+        (nat("PREROUTING -m mark --mark 7 -j SUB", f"SUB {ALL}"), set()),
+        (nat("PREROUTING -p tcp --dport 22 -j ACCEPT", f"PREROUTING {ALL}"), set()),
+        (nat("OUTPUT -j SUB", f"SUB {ALL}"), set()),
+        (nft_nat(f"tcp dport 22 accept; {NFT_ALL}"), set()),
+        (nft_nat(f"meta mark 7 {NFT_ALL}"), set()),
+        (nft_nat(f"tcp dport > 1000 {NFT_ALL}"), set()),
+        (nft_nat(f"ip saddr 10.0.0.7 {NFT_ALL}"), set()),
+        (nft_nat("counter", SUB), set()),
+    ],
+)
+def test_a_rule_without_a_port_counts_only_if_it_is_certain_to_forward_it(rules, ports):
+    run("sh", "-ec", rules)
+    found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
+    assert {f"{one.protocol} {port}" for one in found for port in (22, 80) if port in one.ports} == ports
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,11 @@ _Conditions = dict[str, list[Any]]
 """The values that a rule demands or excludes for each field, as in {'tcp dport': [80, 443]}."""
 
 _ANY_ADDRESS: Final = "0.0.0.0/0"
+_PLAIN_FIELDS: Final = frozenset(("iif", "iifname", "ip daddr", "tcp dport", "udp dport"))
+_PLAIN_LINE: Final = re.compile(
+    r"-A \S+(( !)? -(d|i|-dports?) \S+| -p \S+| -m (tcp|udp|multiport))* -[jg] .*"
+)
+_EXEMPTION: Final = re.compile(r"\b(accept|return)\b")
 _ACTION: Final = re.compile(r"\b(dnat|redirect|jump|goto|vmap|return)\b")
 
 
@@ -40,6 +45,8 @@ class NatRule(NamedTuple):
     target: str = ""
     """The text that has the new destination, or '' if the rule leads to the host itself."""
     jump: Chain | None = None
+    is_plain: bool = False
+    """Whether only the device, the destination and the protocol decide, and no earlier rule can exempt."""
 
     def admits(self, device: str) -> bool:
         """Check whether the rule may match the packets from a device."""
@@ -65,42 +72,50 @@ class NatRule(NamedTuple):
         wanted = map(_read_addresses, self.wanted.get("ip daddr", [_ANY_ADDRESS]))
         return any(int(address) in span for span in wanted)
 
-    def list_ports(self, protocol: str) -> list[Any]:
-        """Return the destination ports that the rule demands. Those of 'th' hold for any protocol."""
-        if protocol not in self.wanted.get("l4proto", [protocol]):
-            return []
-        return self.wanted.get(f"{protocol} dport") or self.wanted.get("th dport", [])
+    def follow(self, rule: NatRule) -> NatRule:
+        """Return a rule of the chain to which this one jumps, with the conditions of both."""
+        return rule._replace(
+            wanted=self.wanted | rule.wanted,
+            unwanted=self.unwanted | rule.unwanted,
+            is_plain=self.is_plain and rule.is_plain,
+        )
 
 
 def list_nat_rules(may_match: Callable[[NatRule], bool]) -> Iterator[NatRule]:
     """Yield the reachable rules that change the destination, with the conditions of the jumps to them."""
     try:
-        rules = [*_list_nftables_rules(), *_list_iptables_rules()]
+        objects = list_ruleset()
+        rules = [*_list_nftables_rules(objects), *_list_iptables_rules()]
     except ApplyError:  # An unreadable firewall must not block every forward.
         return
     targets = {rule.jump for rule in rules}
     by_chain = group_by(filter(may_match, rules), attrgetter("chain"))
-    waiting = [rule for rule in rules if rule.chain not in targets and may_match(rule)]
+    hooked = {base.chain for base in list_base_chains(objects, ["prerouting"])}
+    hooked.add(Chain("ip", "nat", "PREROUTING"))  # nft does not see the legacy backend.
+    first = [rule for rule in rules if rule.chain not in targets and may_match(rule)]
+    waiting = [rule._replace(is_plain=rule.is_plain and rule.chain in hooked) for rule in first]
     followed = set()
     while waiting:
         rule = waiting.pop()
-        way = rule.jump, repr(rule.wanted)
+        way = rule.jump, repr((rule.wanted, rule.unwanted, rule.is_plain))
         if rule.jump is None:
             yield rule
         elif way not in followed:
             followed.add(way)
-            waiting += [one._replace(wanted=rule.wanted | one.wanted) for one in by_chain.get(rule.jump, ())]
+            waiting += map(rule.follow, by_chain.get(rule.jump, ()))
 
 
-def _list_nftables_rules() -> Iterator[NatRule]:
-    objects = list_ruleset()
+def _list_nftables_rules(objects: list[dict[str, Any]]) -> Iterator[NatRule]:
     outgoing = {base.chain for base in list_base_chains(objects, ["output"])}
     for chain, rules in group_rules(objects).items():
         if chain in outgoing or chain.family == "ip6":
             continue
         returned: list[Any] = []
+        exempts = False
         for statements in rules:
-            if not _ACTION.search(json.dumps(statements)):  # This saves listing the rule's sets.
+            text = json.dumps(statements)
+            exempts = exempts or _EXEMPTION.search(text) is not None
+            if not _ACTION.search(text):  # This saves listing the rule's sets.
                 continue
             wanted = _read_conditions(chain, statements, "==")
             unwanted = _read_conditions(chain, statements, "!=")
@@ -109,9 +124,19 @@ def _list_nftables_rules() -> Iterator[NatRule]:
             unwanted["iifname"] = [*returned, *unwanted.get("iifname", ()), *unwanted.get("iif", ())]
             if [one for one in statements if "counter" not in one][1:] == [{"return": None}]:
                 returned += wanted.get("iifname", ())
-            cases = _expand_concatenations(NatRule(chain, wanted, unwanted), statements)
+            is_plain = not exempts and all(map(_is_plain, statements))
+            cases = _expand_concatenations(NatRule(chain, wanted, unwanted, is_plain=is_plain), statements)
             for case, statement in product(cases, statements):
                 yield from _list_actions(case, statement)
+
+
+def _is_plain(statement: dict[str, Any]) -> bool:
+    match statement:
+        case {"match": {"op": "==", "left": field}}:
+            return _name_field(field) in {*_PLAIN_FIELDS, "l4proto", "nfproto"}
+        case {"match": {"op": "!=", "left": field}}:
+            return _name_field(field) in _PLAIN_FIELDS
+    return statement.keys() <= {"counter", "log", "dnat", "redirect", "jump", "goto"}
 
 
 def _admits_ipv4(wanted: _Conditions, unwanted: _Conditions) -> bool:
@@ -162,7 +187,8 @@ def _list_cases(rule: NatRule, lookup: dict[str, Any]) -> Iterator[tuple[NatRule
 def _demand(rule: NatRule, fields: Any, key: Any) -> NatRule:
     pairs = zip(_split(fields), _split(key), strict=False)
     conditions = {_name_field(field): [part] for field, part in pairs}
-    return rule._replace(wanted=rule.wanted | conditions)
+    is_plain = rule.is_plain and conditions.keys() <= _PLAIN_FIELDS
+    return rule._replace(wanted=rule.wanted | conditions, is_plain=is_plain)
 
 
 def _list_members(chain: Chain, kind: Literal["set", "map"], data: Any) -> list[Any]:
@@ -188,38 +214,47 @@ def _split(expression: Any) -> list[Any]:
 def _name_field(expression: Any) -> str:
     match expression:
         case {"payload": field} | {"meta": field}:
-            return " ".join(map(str, field.values()))
+            name = " ".join(map(str, field.values()))
+            return "l4proto" if name == "ip protocol" else name
     return ""
 
 
 def _list_iptables_rules() -> Iterator[NatRule]:
     """Read these from iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
     returned = defaultdict[Chain, list[str]](list)
+    exempting = set()
     for chain, line in list_iptables_rules():
         returned[chain] += re.findall(r"^-A \S+ -i (\S+) -j RETURN$", line)
         options = dict(re.findall(r"(?<!! )(?<!\S)-(-dport|-to-destination|[dgijps])s? (\S+)", line))
+        negated = dict(re.findall(r" ! -(-dport|[dis])s? (\S+)", line))
         action = options.get("j") or options.get("g")
         if chain.table != "nat" or chain.name == "OUTPUT" or action is None:
             continue
-        spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
-        ports = [{"range": (int(first), int(last or first))} for first, last in spans]
-        wanted: _Conditions = {
-            "iifname": options.get("i", "").replace("+", "*").split(),
-            "ip daddr": options.get("d", "").split(),
-            "ip saddr": options.get("s", "").split(),
-            f"{options.get('p')} dport": ports,
-        }
-        wanted = {field: values for field, values in wanted.items() if values}
-        excluded = [*returned[chain], *re.findall(r" ! -i (\S+)", line)]
-        unwanted: _Conditions = {
-            "iifname": [name.replace("+", "*") for name in excluded],
-            "ip saddr": re.findall(r" ! -s (\S+)", line),
-            "ip daddr": re.findall(r" ! -d (\S+)", line),
-        }
+        if action in ("ACCEPT", "RETURN"):
+            exempting.add(chain)
+        wanted = _read_options(options, options.get("p"))
+        unwanted = _read_options(negated, options.get("p"))
+        unwanted["iifname"] = [name.replace("+", "*") for name in returned[chain]] + unwanted.get(
+            "iifname", []
+        )
+        is_plain = chain not in exempting and _PLAIN_LINE.fullmatch(line) is not None
+        rule = NatRule(chain, wanted, unwanted, is_plain=is_plain)
         if action in ("DNAT", "REDIRECT"):
-            yield NatRule(chain, wanted, unwanted, options.get("-to-destination", ""))
+            yield rule._replace(target=options.get("-to-destination", ""))
         else:
-            yield NatRule(chain, wanted, unwanted, jump=chain._replace(name=action))
+            yield rule._replace(jump=chain._replace(name=action))
+
+
+def _read_options(options: dict[str, str], protocol: str | None) -> _Conditions:
+    spans = re.findall(r"(\d+):?(\d*)", options.get("-dport", ""))
+    conditions: _Conditions = {
+        "iifname": options.get("i", "").replace("+", "*").split(),
+        "ip daddr": options.get("d", "").split(),
+        "ip saddr": options.get("s", "").split(),
+        "l4proto": options.get("p", "").split(),
+        f"{protocol} dport": [{"range": (int(first), int(last or first))} for first, last in spans],
+    }
+    return {field: values for field, values in conditions.items() if values}
 
 
 def _read_conditions(chain: Chain, statements: list[dict[str, Any]], operator: str) -> _Conditions:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_address
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import Chain
@@ -28,8 +29,8 @@ def list_translated_ports(
 
     for rule in list_nat_rules(may_match):
         for protocol in ("tcp", "udp"):
-            for value in rule.list_ports(protocol):
-                yield TranslatedPorts(protocol, _read_ports(value), rule.chain)
+            for ports in _list_ports(rule, protocol):
+                yield TranslatedPorts(protocol, ports, rule.chain)
 
 
 def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
@@ -39,6 +40,23 @@ def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
         if any(ip_address(target) in subnet for target in targets):
             return True
     return False
+
+
+def _list_ports(rule: NatRule, protocol: str) -> Iterator[range]:
+    """Yield the ports that a rule names, or else all that a plain rule does not exclude."""
+    other = "udp dport" if protocol == "tcp" else "tcp dport"
+    if protocol not in rule.wanted.get("l4proto", [protocol]) or other in rule.wanted | rule.unwanted:
+        return
+    named = rule.wanted.get(f"{protocol} dport", rule.wanted.get("th dport"))
+    if named is not None:
+        yield from map(_read_ports, named)
+    elif rule.is_plain:
+        excluded = map(_read_ports, rule.unwanted.get(f"{protocol} dport", ()))
+        start = 0
+        for ports in sorted(excluded, key=attrgetter("start")):
+            yield range(start, ports.start)
+            start = max(start, ports.stop)
+        yield range(start, 2**16)
 
 
 def _read_ports(value: Any) -> range:
