@@ -25,6 +25,7 @@ DNAT = "-p tcp --dport 8080 -j DNAT --to 192.168.122.20:80"
 NFT_DNAT = "tcp dport 8080 dnat to 192.168.122.20:80"
 ALL = "-j DNAT --to 192.168.122.20"
 NFT_ALL = "dnat to 192.168.122.20"
+ALL_BUT_SSH = {"tcp 80", "udp 22", "udp 80"}
 SUB = "chain sub { dnat to 192.168.122.20; };"
 PORT_MAP = "map to {{ type inet_service : ipv4_addr; elements = {{ 8080 : {} }}; }};"
 
@@ -189,9 +190,23 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
         (nat(f"PREROUTING -p icmp {ALL}"), set()),
         (nat(f"PREROUTING -m mark --mark 7 {ALL}"), set()),
         (nat("PREROUTING -m mark --mark 7 -j SUB", f"SUB {ALL}"), set()),
-        (nat("PREROUTING -p tcp --dport 22 -j ACCEPT", f"PREROUTING {ALL}"), set()),
+        (nat("PREROUTING -i eth0 -p tcp --dport 22 -j ACCEPT", f"PREROUTING {ALL}"), ALL_BUT_SSH),
+        (
+            nat("PREROUTING -i wg0 -p tcp --dport 80 -j ACCEPT", f"PREROUTING -p tcp {ALL}"),
+            {"tcp 22", "tcp 80"},
+        ),
+        (nat("PREROUTING -m mark --mark 7 -j RETURN", f"PREROUTING {ALL}"), set()),
+        (nat("PREROUTING -p tcp --dport 22 -j RETURN", f"PREROUTING -p tcp --dport 1:99 {ALL}"), {"tcp 80"}),
+        (nat(f"PREROUTING -p tcp ! --dport 22 -m multiport ! --dports 80,443 {ALL}"), set()),
+        (nat(f"PREROUTING -p udp -m addrtype --dst-type LOCAL {ALL}"), {"udp 22", "udp 80"}),
+        (nft_nat(f"tcp dport 1-99 tcp dport != 22 {NFT_ALL}"), {"tcp 80"}),
+        (nft_nat(f"tcp dport != 22 tcp dport != 80 {NFT_ALL}"), set()),
+        (nft_nat(f"fib daddr type local ip protocol udp {NFT_ALL}"), {"udp 22", "udp 80"}),
+        (nft_nat(f"meta l4proto {{ tcp, udp }} th dport != 22 {NFT_ALL}"), {"tcp 80", "udp 80"}),
+        (nft_nat(f"tcp dport vmap {{ 22 : accept }}; {NFT_ALL}"), ALL_BUT_SSH),
+        (nft_nat(f"tcp dport != 22 accept; {NFT_ALL}"), set()),
         (nat("OUTPUT -j SUB", f"SUB {ALL}"), set()),
-        (nft_nat(f"tcp dport 22 accept; {NFT_ALL}"), set()),
+        (nft_nat(f"tcp dport 22 accept; {NFT_ALL}"), ALL_BUT_SSH),
         (nft_nat(f"meta mark 7 {NFT_ALL}"), set()),
         (nft_nat(f"tcp dport > 1000 {NFT_ALL}"), set()),
         (nft_nat(f"ip saddr 10.0.0.7 {NFT_ALL}"), set()),

@@ -9,7 +9,8 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import Chain
-from vswitchctl.drivers.through_host.nat_rules import NatRule, list_nat_rules
+from vswitchctl.drivers.through_host.foreign_nat.rule import NatRule
+from vswitchctl.drivers.through_host.foreign_nat.ways import list_nat_rules
 from vswitchctl.drivers.through_host.routes import Address
 
 
@@ -43,20 +44,20 @@ def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
 
 
 def _list_ports(rule: NatRule, protocol: str) -> Iterator[range]:
-    """Yield the ports that a rule names, or else all that a plain rule does not exclude."""
+    """Yield the ports that a rule forwards. One that names none counts only if it is certain to apply."""
     other = "udp dport" if protocol == "tcp" else "tcp dport"
-    if protocol not in rule.wanted.get("l4proto", [protocol]) or other in rule.wanted | rule.unwanted:
+    if protocol not in rule.wanted.get("l4proto", [protocol]) or other in rule.wanted:
         return
-    named = rule.wanted.get(f"{protocol} dport", rule.wanted.get("th dport"))
-    if named is not None:
-        yield from map(_read_ports, named)
-    elif rule.is_plain:
-        excluded = map(_read_ports, rule.unwanted.get(f"{protocol} dport", ()))
-        start = 0
-        for ports in sorted(excluded, key=attrgetter("start")):
-            yield range(start, ports.start)
-            start = max(start, ports.stop)
-        yield range(start, 2**16)
+    unnamed = [{"range": (0, 65535)}] if rule.is_plain else []
+    named = rule.wanted.get(f"{protocol} dport", rule.wanted.get("th dport", unnamed))
+    excluded = [*rule.unwanted.get(f"{protocol} dport", ()), *rule.unwanted.get("th dport", ())]
+    gaps = sorted(map(_read_ports, excluded), key=attrgetter("start"))
+    for ports in map(_read_ports, named):
+        start = ports.start
+        for gap in gaps:
+            yield range(start, min(gap.start, ports.stop))
+            start = max(start, gap.stop)
+        yield range(start, ports.stop)
 
 
 def _read_ports(value: Any) -> range:

@@ -1,0 +1,1 @@
+"""The rules with which other programs change the destination of packets that arrive at the host."""

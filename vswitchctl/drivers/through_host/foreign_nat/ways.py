@@ -1,0 +1,55 @@
+"""Follow a packet's ways through the chains, to the rules that change its destination."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from operator import attrgetter
+
+from vswitchctl.drivers.firewall_chains import Chain, list_base_chains
+from vswitchctl.drivers.through_host.foreign_nat.iptables import read_iptables_nat
+from vswitchctl.drivers.through_host.foreign_nat.nftables import read_nftables_nat
+from vswitchctl.drivers.through_host.foreign_nat.rule import NatRule
+from vswitchctl.drivers.through_host.table import list_ruleset
+from vswitchctl.errors import ApplyError
+from vswitchctl.runtime.grouping import group_by
+
+
+def list_nat_rules(may_match: Callable[[NatRule], bool]) -> Iterator[NatRule]:
+    """Yield the reachable rules that change the destination, with the conditions of the way to them."""
+    try:
+        objects = list_ruleset()
+        rules = [*read_nftables_nat(objects), *read_iptables_nat()]
+    except ApplyError:  # An unreadable firewall must not block every forward.
+        return
+    by_chain = {
+        chain: list(filter(may_match, _apply_exemptions(chain, matching)))
+        for chain, matching in group_by(filter(may_match, rules), attrgetter("chain")).items()
+    }
+    hooked = {base.chain for base in list_base_chains(objects, ["prerouting"])}
+    hooked.add(Chain("ip", "nat", "PREROUTING"))  # nft does not see the legacy backend.
+    first = by_chain.keys() - {rule.jump for rule in rules}
+    waiting = [NatRule(chain, {}, {}, jump=chain, is_plain=chain in hooked) for chain in sorted(first)]
+    followed = set()
+    while waiting:
+        rule = waiting.pop()
+        way = rule.jump, repr((rule.wanted, rule.unwanted, rule.is_plain))
+        if rule.jump is None:
+            yield rule
+        elif way not in followed:
+            followed.add(way)
+            waiting += [one.narrow(rule) for one in by_chain.get(rule.jump, ())]
+
+
+def _apply_exemptions(chain: Chain, rules: list[NatRule]) -> Iterator[NatRule]:
+    """Let each accept or return narrow the later rules of a chain."""
+    remaining = NatRule(chain, {}, {}, is_plain=True)
+    for rule in rules:
+        if not rule.exempts:
+            yield rule.narrow(remaining)
+            continue
+        ports = {field: values for field, values in rule.wanted.items() if field.endswith(" dport")}
+        is_for_devices = rule.wanted.keys() == {"iifname"}
+        if rule.is_plain and not rule.unwanted and (ports or is_for_devices):
+            remaining = remaining.narrow(NatRule(chain, {}, ports or rule.wanted, is_plain=True))
+        else:
+            remaining = remaining._replace(is_plain=False)
