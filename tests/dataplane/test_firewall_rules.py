@@ -195,6 +195,12 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
             nat("PREROUTING -i wg0 -p tcp --dport 80 -j ACCEPT", f"PREROUTING -p tcp {ALL}"),
             {"tcp 22", "tcp 80"},
         ),
+        (nat("PREROUTING -p icmp -j ACCEPT", f"PREROUTING -p udp {ALL}"), {"udp 22", "udp 80"}),
+        (nft_nat(f"ip protocol icmp accept; ip protocol udp {NFT_ALL}"), {"udp 22", "udp 80"}),
+        (
+            nat("PREROUTING -s 10.0.0.7 -p tcp --dport 22 -j ACCEPT", f"PREROUTING -p tcp {ALL}"),
+            {"tcp 22", "tcp 80"},
+        ),
         (nat("PREROUTING -m mark --mark 7 -j RETURN", f"PREROUTING {ALL}"), set()),
         (nat("PREROUTING -p tcp --dport 22 -j RETURN", f"PREROUTING -p tcp --dport 1:99 {ALL}"), {"tcp 80"}),
         (nat(f"PREROUTING -p tcp ! --dport 22 -m multiport ! --dports 80,443 {ALL}"), set()),
@@ -217,6 +223,22 @@ def test_a_rule_without_a_port_counts_only_if_it_is_certain_to_forward_it(rules,
     run("sh", "-ec", rules)
     found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
     assert {f"{one.protocol} {port}" for one in found for port in (22, 80) if port in one.ports} == ports
+
+
+def test_an_exemption_holds_only_for_its_own_address_and_device():
+    run(
+        "sh",
+        "-ec",
+        nat("PREROUTING -d 192.0.2.2 -i eth0 -p tcp --dport 8080 -j RETURN", f"PREROUTING {DNAT}"),
+    )
+
+    def is_forwarded(addresses, devices):
+        found = list_translated_ports(list(map(ip_address, addresses)), devices)
+        return any(8080 in one.ports for one in found)
+
+    assert not is_forwarded(["192.0.2.2"], ["eth0"])
+    assert is_forwarded(["192.0.2.1", "192.0.2.2"], ["eth0"])
+    assert is_forwarded(["192.0.2.2"], ["eth0", "eth1"])
 
 
 @pytest.mark.parametrize(

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_address
+from itertools import product
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import Chain
-from vswitchctl.drivers.through_host.foreign_nat.rule import NatRule
+from vswitchctl.drivers.through_host.foreign_nat.rule import NatRule, Packets
 from vswitchctl.drivers.through_host.foreign_nat.ways import list_nat_rules
 from vswitchctl.drivers.through_host.routes import Address
 
@@ -24,19 +25,16 @@ def list_translated_ports(
     addresses: Collection[Address], devices: Collection[str]
 ) -> Iterator[TranslatedPorts]:
     """Yield the ports whose destination a foreign rule changes, if they arrive at an address by a device."""
-
-    def may_match(rule: NatRule) -> bool:
-        return any(map(rule.admits, devices)) and any(map(rule.admits_destination, addresses))
-
-    for rule in list_nat_rules(may_match):
-        for protocol in ("tcp", "udp"):
+    packets = [Packets(device, destination=address) for device, address in product(devices, addresses)]
+    for rule in list_nat_rules(packets):
+        for protocol in filter(rule.admits_protocol, ("tcp", "udp")):
             for ports in _list_ports(rule, protocol):
                 yield TranslatedPorts(protocol, ports, rule.chain)
 
 
 def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
     """Check whether a DNAT rule may lead from a device into a subnet."""
-    for rule in list_nat_rules(lambda rule: rule.admits(device) and rule.admits_sources(subnet)):
+    for rule in list_nat_rules([Packets(device, sources=subnet)]):
         targets = re.findall(r"\d+\.\d+\.\d+\.\d+", rule.target)
         if any(ip_address(target) in subnet for target in targets):
             return True
@@ -45,9 +43,6 @@ def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
 
 def _list_ports(rule: NatRule, protocol: str) -> Iterator[range]:
     """Yield the ports that a rule forwards. One that names none counts only if it is certain to apply."""
-    other = "udp dport" if protocol == "tcp" else "tcp dport"
-    if protocol not in rule.wanted.get("l4proto", [protocol]) or other in rule.wanted:
-        return
     unnamed = [{"range": (0, 65535)}] if rule.is_plain else []
     named = rule.wanted.get(f"{protocol} dport", rule.wanted.get("th dport", unnamed))
     excluded = [*rule.unwanted.get(f"{protocol} dport", ()), *rule.unwanted.get("th dport", ())]

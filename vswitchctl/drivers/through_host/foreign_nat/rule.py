@@ -15,6 +15,14 @@ Conditions = dict[str, list[Any]]
 _ANY_ADDRESS: Final = "0.0.0.0/0"
 
 
+class Packets(NamedTuple):
+    """The packets that arrive by a device. Without a subnet or an address, they can have any."""
+
+    device: str
+    sources: IPv4Network | IPv6Network | None = None
+    destination: Address | None = None
+
+
 class NatRule(NamedTuple):
     """A rule that changes the destination, jumps to another chain, or exempts packets from later rules."""
 
@@ -28,16 +36,26 @@ class NatRule(NamedTuple):
     is_plain: bool = False
     """Whether only the device, the destination and the protocol decide if the rule applies."""
 
-    def admits(self, device: str) -> bool:
-        """Check whether the rule may match the packets from a device."""
+    def admits(self, packets: Packets) -> bool:
+        """Check whether the rule may match any of the packets."""
+        if packets.sources is not None and not self._admits_sources(packets.sources):
+            return False
+        if packets.destination is not None and not self._admits_destination(packets.destination):
+            return False
+        return self._admits_device(packets.device)
+
+    def admits_protocol(self, protocol: str) -> bool:
+        other = "udp dport" if protocol == "tcp" else "tcp dport"
+        return protocol in self.wanted.get("l4proto", [protocol]) and other not in self.wanted
+
+    def _admits_device(self, device: str) -> bool:
         names = map(str, self.wanted.get("iifname", self.wanted.get("iif", ["*"])))
         excluded = map(str, self.unwanted.get("iifname", self.unwanted.get("iif", ())))
         if any(fnmatchcase(device, name) for name in excluded):
             return False
         return any(fnmatchcase(device, name) for name in names)
 
-    def admits_sources(self, subnet: IPv4Network | IPv6Network) -> bool:
-        """Check whether the rule may match the packets from any address of a subnet."""
+    def _admits_sources(self, subnet: IPv4Network | IPv6Network) -> bool:
         first, last = int(subnet[0]), int(subnet[-1])
         excluded = map(_read_addresses, self.unwanted.get("ip saddr", ()))
         if any(first in span and last in span for span in excluded):
@@ -45,7 +63,7 @@ class NatRule(NamedTuple):
         wanted = map(_read_addresses, self.wanted.get("ip saddr", [_ANY_ADDRESS]))
         return any(span.start <= last and first < span.stop for span in wanted)
 
-    def admits_destination(self, address: Address) -> bool:
+    def _admits_destination(self, address: Address) -> bool:
         excluded = map(_read_addresses, self.unwanted.get("ip daddr", ()))
         if any(int(address) in span for span in excluded):
             return False
