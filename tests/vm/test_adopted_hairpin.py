@@ -246,7 +246,7 @@ def test_adopt_refuses_vms_that_a_rule_selects_by_their_port(host, stack):
         host.run("iptables", "-D", *rule)
 
     assert_is_refused("vnet+")  # The VM would get such a port when it starts.
-    host.virsh("start", "web")
+    reaches(host.boot("web"), GATEWAY)
     tap = host.tap("web", MACS["web"])
     until(lambda: tap in stack.cli("vm", "list", "--json"), "the daemon knows the device")
     assert_is_refused(tap)
