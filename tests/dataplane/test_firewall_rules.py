@@ -201,6 +201,17 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
             nat("PREROUTING -s 10.0.0.7 -p tcp --dport 22 -j ACCEPT", f"PREROUTING -p tcp {ALL}"),
             {"tcp 22", "tcp 80"},
         ),
+        (nft_nat(f"icmp type echo-request accept; ip protocol udp {NFT_ALL}"), {"udp 22", "udp 80"}),
+        (nat("PREROUTING -s 10.0.0.7 -j ACCEPT", f"PREROUTING -p udp {ALL}"), {"udp 22", "udp 80"}),
+        (
+            nat("PREROUTING -p tcp --dport 22 -m conntrack --ctstate NEW -j RETURN", f"PREROUTING {ALL}"),
+            ALL_BUT_SSH,
+        ),
+        (
+            nat("PREROUTING -p tcp -m state --state NEW --dport 22 -j RETURN", f"PREROUTING {ALL}"),
+            ALL_BUT_SSH,
+        ),
+        (nft_nat(f"tcp dport 22 ct state new return; {NFT_ALL}"), ALL_BUT_SSH),
         (nat("PREROUTING -m mark --mark 7 -j RETURN", f"PREROUTING {ALL}"), set()),
         (nat("PREROUTING -p tcp --dport 22 -j RETURN", f"PREROUTING -p tcp --dport 1:99 {ALL}"), {"tcp 80"}),
         (nat(f"PREROUTING -p tcp ! --dport 22 -m multiport ! --dports 80,443 {ALL}"), set()),

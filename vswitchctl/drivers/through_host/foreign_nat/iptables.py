@@ -9,7 +9,10 @@ from typing import Final
 from vswitchctl.drivers.firewall_chains import list_iptables_rules
 from vswitchctl.drivers.through_host.foreign_nat.rule import Conditions, NatRule
 
-_PLAIN_OPTION: Final = r"(! )?-(d|i|-dports?) \S+|-p \S+|-m (tcp|udp|multiport|addrtype --dst-type LOCAL)"
+_PLAIN_OPTION: Final = (
+    r"(! )?-(d|i|-dports?) \S+|-p \S+|-m (tcp|udp|multiport|addrtype --dst-type LOCAL)"
+    r"|-m (conntrack --ctstate|state --state) NEW\S*"  # The table nat sees only new connections.
+)
 
 
 def read_iptables_nat() -> Iterator[NatRule]:

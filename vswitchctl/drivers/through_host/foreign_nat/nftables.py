@@ -18,7 +18,10 @@ from vswitchctl.drivers.through_host.foreign_nat.rule import Conditions, NatRule
 from vswitchctl.drivers.through_host.table import list_elements
 
 _PLAIN_FIELDS: Final = frozenset(("iif", "iifname", "ip daddr", "tcp dport", "udp dport", "th dport"))
-_TO_HOST: Final = {"op": "==", "left": {"fib": {"result": "type", "flags": ["daddr"]}}, "right": "local"}
+_TRUE_FOR_FORWARDS: Final = (
+    {"op": "==", "left": {"fib": {"result": "type", "flags": ["daddr"]}}, "right": "local"},
+    {"op": "in", "left": {"ct": {"key": "state"}}, "right": "new"},
+)
 _TRANSLATION: Final = re.compile(r"\b(dnat|redirect)\b")
 _ACTION: Final = re.compile(r"\b(dnat|redirect|jump|goto|vmap|accept|return)\b")
 
@@ -51,7 +54,7 @@ def _read_rule(chain: Chain, statements: list[dict[str, Any]]) -> Iterator[NatRu
 
 def _is_plain(statement: dict[str, Any]) -> bool:
     match statement:
-        case {"match": match} if match == _TO_HOST:
+        case {"match": match} if match in _TRUE_FOR_FORWARDS:
             return True
         case {"match": {"op": "==", "left": field}}:
             return _name_field(field) in {*_PLAIN_FIELDS, "l4proto", "nfproto"}

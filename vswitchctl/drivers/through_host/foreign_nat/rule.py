@@ -45,8 +45,9 @@ class NatRule(NamedTuple):
         return self._admits_device(packets.device)
 
     def admits_protocol(self, protocol: str) -> bool:
-        other = "udp dport" if protocol == "tcp" else "tcp dport"
-        return protocol in self.wanted.get("l4proto", [protocol]) and other not in self.wanted
+        headers = {field.partition(" ")[0] for field in self.wanted}
+        others = {"tcp", "udp", "sctp", "icmp", "icmpv6"} - {protocol}
+        return protocol in self.wanted.get("l4proto", [protocol]) and headers.isdisjoint(others)
 
     def _admits_device(self, device: str) -> bool:
         names = map(str, self.wanted.get("iifname", self.wanted.get("iif", ["*"])))

@@ -52,9 +52,10 @@ def _apply_exemptions(chain: Chain, rules: list[NatRule]) -> Iterator[NatRule]:
             continue
         ports = {field: values for field, values in rule.wanted.items() if field.endswith(" dport")}
         is_certain = rule.is_plain and not rule.unwanted
+        is_partial = bool(ports) or "ip saddr" in rule.wanted  # The later rules apply to all others.
         if is_certain and rule.wanted.keys() == {"iifname"}:
             return
         if is_certain and ports:
             remaining = remaining.narrow(NatRule(chain, {}, ports, is_plain=True))
-        elif not ports and any(map(rule.admits_protocol, ("tcp", "udp"))):
+        elif not is_partial and any(map(rule.admits_protocol, ("tcp", "udp"))):
             remaining = remaining._replace(is_plain=False)
