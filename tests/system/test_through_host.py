@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import socket
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -444,3 +445,47 @@ def test_a_later_server_of_root_keeps_its_port(stack, applied):
             lambda: "a program of the host listens" in " ".join(stack.call("status").stdout.split()),
             "reported",
         )
+
+
+FORWARDED = """
+name: t
+networks:
+  NETWORK: {subnets: 10.1.0.0/24, gateway: 10.1.0.1}
+  mail: {subnets: 10.2.0.0/24, gateway: 10.2.0.1}
+routers:
+  red:
+    networks: [NETWORK, mail]
+    through_host: true
+    forwards: [{port: 8080, to: "web1:80"}, {port: 81, to: web1}]
+nodes:
+  br-a: {kind: bridge}
+  web1: {kind: namespace, bridge: br-a, interfaces: {eth0: {network: NETWORK, ip: 10.1.0.11/24}}}
+  mail1: {kind: namespace, bridge: br-a, interfaces: {eth0: {network: mail, ip: 10.2.0.12/24}}}
+"""
+
+
+@pytest.mark.parametrize(("outer", "inner"), [(8080, 80), (81, 81)])
+def test_a_plan_doubts_only_the_forwarded_connections_from_inside(stack, apply, tmp_path, outer, inner):
+    assert apply(FORWARDED.replace("NETWORK", "web"))[0] == 0
+    until_pinged("web1", FAR4, "the router works")
+    renamed = FORWARDED.replace("NETWORK", "front")
+    (tmp_path / "renamed.yaml").write_text(renamed)
+    with ExitStack() as opened:
+        listener = opened.enter_context(socket_in("web1", socket.AF_INET, socket.SOCK_STREAM))
+        listener.bind(("", inner))
+        listener.listen()
+        ends = {}
+        for name in (PROVIDER, HOST, "mail1"):
+            client = opened.enter_context(socket_in(name, socket.AF_INET, socket.SOCK_STREAM))
+            client.connect((HOST4, outer))
+            ends[name] = client, opened.enter_context(listener.accept()[0])
+        plan = json.loads(stack.call("plan", str(tmp_path / "renamed.yaml"), "--json").stdout)
+        listed = {one["source_port"] for entry in plan["interruptions"] for one in entry["connections"]}
+        assert {name for name, (client, _) in ends.items() if client.getsockname()[1] in listed} == {
+            HOST,
+            "mail1",
+        }
+        assert apply(renamed)[0] == 0
+        client, server = ends[PROVIDER]
+        server.sendall(b"first")
+        assert client.recv(9) == b"first"
