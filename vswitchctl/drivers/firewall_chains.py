@@ -31,6 +31,10 @@ class Chain(NamedTuple):
     def is_of_iptables(self) -> bool:
         return self.family != "inet" and self.table == "filter" and self.name in ("INPUT", "FORWARD")
 
+    def sees_any(self, versions: Collection[int]) -> bool:
+        """Check whether the chain sees the routed packets of one of the IP versions."""
+        return any(version in versions for version in VERSIONS_OF_FAMILY.get(self.family, ()))
+
     def __str__(self) -> str:
         return " ".join(self)
 

@@ -188,7 +188,7 @@ def _forwarding_remedy(
 
 
 def _for_versions(chains: list[Chain], versions: list[int]) -> list[Chain]:
-    return [chain for chain in chains if set(versions).intersection(VERSIONS_OF_FAMILY[chain.family])]
+    return [chain for chain in chains if chain.sees_any(versions)]
 
 
 def _join(remedies: Iterable[Remedy]) -> Remedy:

@@ -9,13 +9,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Any, Final
 
-from vswitchctl.drivers.firewall_chains import (
-    VERSIONS_OF_FAMILY,
-    Chain,
-    group_rules,
-    list_base_chains,
-    list_iptables_rules,
-)
+from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains, list_iptables_rules
 from vswitchctl.drivers.through_host.table import list_ruleset
 
 _TRANSIT_HOOKS: Final = ("ingress", "prerouting", "forward", "postrouting", "egress")
@@ -37,8 +31,7 @@ def find_transit_chains(versions: Collection[int]) -> list[str]:
     """
     chains = sorted({*_nftables_chains(), *_iptables_chains()})
     bridged = [chain for chain in chains if chain.family in _LINK_FAMILIES]
-    families = [family for family, seen in VERSIONS_OF_FAMILY.items() if set(seen).intersection(versions)]
-    routed = [chain for chain in chains if chain.family in families and chain.table != "nat"]
+    routed = [chain for chain in chains if chain.sees_any(versions) and chain.table != "nat"]
     return [str(chain) for chain in (*bridged, *routed)]
 
 

@@ -89,6 +89,6 @@ def _read_addresses(value: Any) -> range:
             value = "{addr}/{len}".format_map(prefix)
     try:
         network = ip_network(value)
-    except ValueError:  # This is the wildcard of a map, or a mask of iptables that is no prefix.
+    except ValueError:  # A map can have a wildcard, and iptables accepts a mask with gaps.
         network = ip_network(_ANY_ADDRESS)
     return range(int(network[0]), int(network[-1]) + 1)
