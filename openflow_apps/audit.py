@@ -6,8 +6,6 @@ in the inbound tables. No register says that a packet is audited, so audit mode 
 The record is table audit_record. Each of its entries is a learned flow that counts one kind of denied packet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache

@@ -5,8 +5,6 @@ flows read that table, and leave the name in a register that the flows of the AC
 keeps its name in ct_label, so that it outlives the address. See docs/design/dns-rules.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network

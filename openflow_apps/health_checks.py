@@ -7,8 +7,6 @@ Probes and replies bypass conntrack and ACLs. To prevent misuse, they use a sepa
 and that delivers a probe only to the checked port of a target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address

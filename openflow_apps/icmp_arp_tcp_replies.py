@@ -3,8 +3,6 @@
 Input frames are untrusted. The functions return None if a frame is malformed or must not get a reply.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from struct import unpack_from
 

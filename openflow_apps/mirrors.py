@@ -4,8 +4,6 @@ Each sensor has a pseudo port, which is a port number without a real port. A pac
 `OUT_PORT` is copied to the sensor in table mirror_once, unless it was already copied at its sender.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ The host masquerades the packets, so other hosts would take them for the host's 
 on the host's firewall or on the daemon. See docs/design/through-host.md.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ directly from the NIC.
 Other bridges drop forged tunnel packets (see `features/tunnels/forged_packets.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 

@@ -1,20 +1,16 @@
 """What all tests have in common."""
 
-from __future__ import annotations
-
 import gc
 import signal
 from collections.abc import Generator, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, settings
+lazy from playwright.sync_api import Browser
 
 from vswitchctl.runtime.time_scale import TIME_SCALE, scaled
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Browser
+lazy from scripts.manual_site import build
 
 pytest.register_assert_rewrite("tests.support")
 pytest_plugins = [
@@ -86,7 +82,5 @@ def browser() -> Iterator[Browser]:
 @pytest.fixture(scope="session")
 def manual_site() -> Path:
     """The folder of the manual's site, which is built first if it is out of date."""
-    from scripts.manual_site import build
-
     build.install()
     return build.CHECKOUT / build.SITE

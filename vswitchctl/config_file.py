@@ -3,13 +3,12 @@
 Existing variables are not overwritten. Child processes inherit the settings.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable, Mapping, MutableMapping
 from pathlib import Path
 from typing import Final
+lazy from difflib import get_close_matches
 
 from vswitchctl import durable
 from vswitchctl.errors import UserError
@@ -179,8 +178,6 @@ def check_names(settings: Collection[str]) -> None:
     known = (*settings, *CLIENT)
     for name in read():
         if name not in known:
-            from difflib import get_close_matches
-
             alike = get_close_matches(name, known, 1)
             remedy = (
                 f"did you mean {alike[0]}?" if alike else "to list the settings, run: man vswitchctl.conf"

@@ -1,7 +1,5 @@
 """Know how Linux distributions differ: in their programs, their packages and their paths."""
 
-from __future__ import annotations
-
 import os
 import platform
 import shutil

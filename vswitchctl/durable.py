@@ -8,8 +8,6 @@ Syncing a file does not sync its name, which is a part of its directory (fsync(2
 OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

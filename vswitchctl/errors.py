@@ -5,8 +5,6 @@
 - An `InternalError` is a defect in vswitchctl.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 __all__ = [

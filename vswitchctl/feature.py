@@ -5,15 +5,13 @@ Each folder in `vswitchctl/features/` is a feature. It contains optional files w
 is imported on first use.
 """
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from vswitchctl.errors import InternalError
 
@@ -30,16 +28,13 @@ class Hooks:
     """The name of the module that holds the hooks in each feature's folder, such as `checks`."""
 
 
-EngineHooks = TypeVar("EngineHooks", bound=Hooks)
-
-
 @dataclass(frozen=True)
 class Feature:
     """A network feature, such as NAT. `name` is the name of its folder."""
 
     name: str
 
-    def load_hooks(self, hooks_class: type[EngineHooks]) -> EngineHooks | None:
+    def load_hooks[EngineHooks: Hooks](self, hooks_class: type[EngineHooks]) -> EngineHooks | None:
         """Import and return this feature's hooks of the given class, or None if it defines none."""
         module_name = f"{FEATURES_PACKAGE}.{self.name}.{hooks_class.module}"
         if find_spec(module_name) is None:
@@ -60,7 +55,7 @@ def list_features() -> tuple[Feature, ...]:
 _loaded_hooks: dict[type[Hooks], Mapping[str, Any]] = {}
 
 
-def load_hooks(hooks_class: type[EngineHooks]) -> Mapping[str, EngineHooks]:
+def load_hooks[EngineHooks: Hooks](hooks_class: type[EngineHooks]) -> Mapping[str, EngineHooks]:
     """Return every feature's hooks of the given class, keyed and sorted by feature name.
 
     To avoid a circular import, do not call this while the module of `hooks_class` is being imported.

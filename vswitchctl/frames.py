@@ -3,8 +3,6 @@
 Import this module only when sending packets, because os-ken is slow to import.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple

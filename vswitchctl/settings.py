@@ -1,7 +1,5 @@
 """Define the settings. Each setting has an environment variable, such as VSWITCHCTL_RUN_DIR."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Mapping
@@ -40,7 +38,7 @@ def answers(path: Path) -> bool:
         probe.settimeout(scaled(1.0))
         try:
             probe.connect(str(path))
-        except (PermissionError, TimeoutError, BlockingIOError):
+        except PermissionError, TimeoutError, BlockingIOError:
             return True
         except OSError:
             return False
@@ -62,7 +60,7 @@ def read_saved_name(state_dir: Path) -> SavedName | None:
     """Return the name that the daemon has saved, or None if there is none that this user can read."""
     try:
         return SavedName.model_validate_json((state_dir / HOST_NAME_FILE).read_bytes())
-    except (OSError, ValueError):  # The daemon reports a damaged file when it starts.
+    except OSError, ValueError:  # The daemon reports a damaged file when it starts.
         return None
 
 
@@ -400,7 +398,7 @@ class Settings(BaseModel):
         """
         try:
             return self.database_servers_file.read_text(encoding="utf-8").strip()
-        except (FileNotFoundError, NotADirectoryError, PermissionError):  # Only root can use the database.
+        except FileNotFoundError, NotADirectoryError, PermissionError:  # Only root can use the database.
             return self.intent_remote
 
     @property

@@ -1,7 +1,5 @@
 """Quotes the names in the commands that messages suggest, so that a user can paste them into a shell."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import PurePath

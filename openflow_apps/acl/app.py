@@ -16,8 +16,6 @@ the ICMP type that conntrack reports. Open vSwitch 3.1 reports them only for the
 fragments are allowed, because they are useless without the first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Like the exemptions of a client, they do not cover the whole world, or a server 
 to any host that uses the ports of DHCP.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from openflow_apps.acl.directions import Direction

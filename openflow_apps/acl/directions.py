@@ -1,7 +1,5 @@
 """The flow templates that the ACL app and the conntrack app share, for outbound and for inbound packets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

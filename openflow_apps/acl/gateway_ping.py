@@ -6,8 +6,6 @@ The reply itself cannot use conntrack. Linux cannot rewrite ICMP fields, so ovs-
 loses the conntrack state (dpif_execute_with_help in lib/dpif.c).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from openflow_apps.acl.rules import COMMITTED_MARK, ENDED, FAMILIES, ICMP_TYPES, INVALID, REPLY

@@ -3,8 +3,6 @@
 The rule's peers and ports become matches. Its verdict (allow, deny or reject) and logging become actions.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product

@@ -6,8 +6,6 @@ that the topology declares. Port security runs earlier, and drops the messages o
 DHCP servers. `dhcp_servers.py` has the exemptions at a server's own port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.document.acl import MLD_TYPES, ND_TYPES

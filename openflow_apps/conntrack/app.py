@@ -3,8 +3,6 @@
 `openflow_apps/acl/app.py` explains how these tables work together with the tables of the ACL rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import product

@@ -20,8 +20,6 @@ The register `ASKING` marks the simulated client packet with which the daemon ch
 `ASKED` marks a connection that awaits the reply to a probe, and `TOLD` means that the ACL action is `reject`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

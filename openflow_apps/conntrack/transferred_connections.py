@@ -13,8 +13,6 @@ In ct_mark, `CARRIED` marks a placeholder, `RENEWED` marks a real entry that sti
 `FROM_PORT` marks a connection that the VM opened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

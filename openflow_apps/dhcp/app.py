@@ -6,8 +6,6 @@ ACLs do not filter this traffic. To prevent misuse as a router, dnsmasq may send
 addresses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The endpoint keeps renewing its old address until the server refuses (RFC 2131 s
 blocks the old address, so these flows change the source of a renewal to 0.0.0.0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from openflow_apps.port_security.refused_macs import record_refused_mac

@@ -1,7 +1,5 @@
 """The app for physical LANs, which compiles the flows of gateways and of VLAN probes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

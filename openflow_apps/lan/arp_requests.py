@@ -8,8 +8,6 @@ A standby host therefore asks from a link-local address. Routers ignore a sender
 active host repeats that request as the gateway, and shares each reply with the standby hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from openflow_apps.lan.gateway import (

@@ -4,8 +4,6 @@ BPDUs from uplinks are forwarded, so that physical switches can detect loops. Po
 endpoints, which could trigger BPDU guard on a physical switch.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.pipeline.actions import Action, copy_spec, learn

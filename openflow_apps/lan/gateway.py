@@ -10,8 +10,6 @@ the source, because they would act as announcements (see `arp_requests.py`).
 The hosts monitor each other with IEEE 802.1ag heartbeats (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from openflow_apps.lan.vlan_probe import FORGED

@@ -4,8 +4,6 @@ They lie in 169.254.255.0/24, from which no machine may choose its link-local ad
 Two hosts can get the same one, which does no harm, because a reply goes to the MAC address in the request.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 from typing import Final
 

@@ -3,8 +3,6 @@
 The daemon sends the probe through an uplink. If the probe returns, the network has a loop.
 """
 
-from __future__ import annotations
-
 from struct import pack
 from typing import Final
 

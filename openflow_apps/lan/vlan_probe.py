@@ -7,8 +7,6 @@ The same addresses also ask for the next hops on the LAN. Endpoints can neither 
 any reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

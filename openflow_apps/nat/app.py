@@ -13,8 +13,6 @@ In a `SwitchNat`, `answers` is true on the active gateway host, and `host` is th
 `router` is the router's ID, and `outer` is a second router ID that stands for the outside network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache

@@ -1,7 +1,5 @@
 """The conntrack actions and the matches that all NAT flows share."""
 
-from __future__ import annotations
-
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, ct, ct_clear, load
 from vswitchctl.pipeline.encode import Match, Var

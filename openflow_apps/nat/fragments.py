@@ -9,8 +9,6 @@ lib/flow.c). The flows therefore use two passes, so that the first fragment arri
 The pass number is stored in pkt_mark. A register would change the recirculation ID and break reassembly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from openflow_apps.nat.conntrack_actions import IPV4

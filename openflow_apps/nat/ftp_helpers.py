@@ -4,8 +4,6 @@ Only new connections get a helper. Otherwise, Linux would mistake replies to a c
 (__ovs_ct_lookup in net/openvswitch/conntrack.c).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

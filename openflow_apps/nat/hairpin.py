@@ -8,8 +8,6 @@ A reply takes the same steps at the same place, in the tables hairpin_reply and 
 a new denial blocks an open connection in both directions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A device's MAC address comes from the topology or from ARP. The switch cannot qu
 to the router's next hop until the ARP reply arrives.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple

@@ -6,8 +6,6 @@ of that receiver. Conntrack thereby restores the outside address and port in the
 sender needs to find its socket (RFC 5508 section 4.2).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from openflow_apps.icmp_arp_tcp_replies import PACKET_TOO_BIG, icmp_error

@@ -8,8 +8,6 @@ A client's share is a hash of its address, combined with some bits of its source
 `combining_flows` computes the exclusive or, and `_target_flows` then selects the target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import cycle
 

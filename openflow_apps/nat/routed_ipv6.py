@@ -3,8 +3,6 @@
 The opposite direction needs no flows here, because it is an ordinary static route.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from openflow_apps.routing.app import EXPIRED, PREFIX, REPORT_OVERSIZED

@@ -3,8 +3,6 @@
 MAC and IP addresses are checked in separate tables, to avoid a flow for every combination.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address

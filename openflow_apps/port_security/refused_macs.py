@@ -3,8 +3,6 @@
 `duplicate_macs.py` uses the records to find duplicates of declared MAC addresses.
 """
 
-from __future__ import annotations
-
 from vswitchctl.pipeline.actions import Action, copy_spec, learn, load_spec
 from vswitchctl.pipeline.encode import Var
 from vswitchctl.pipeline.fields import ETH_SRC, IN_PORT

@@ -6,8 +6,6 @@ two tables.
 Guaranteed rates use queues (see `vswitchctl/features/qos/compile_queues.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache

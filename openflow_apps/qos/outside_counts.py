@@ -1,7 +1,5 @@
 """Count each endpoint's traffic with the outside, in two tables whose flows do not forward."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 

@@ -3,8 +3,6 @@
 The limit drops only the copies, never the original packets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Set
 
 from vswitchctl.model.entity_id import Section

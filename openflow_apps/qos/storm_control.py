@@ -3,8 +3,6 @@
 Each limit is an OpenFlow meter that drops excess packets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import cache
 

@@ -6,8 +6,6 @@ bridge.
 ICMP errors, such as "time exceeded", are sent only while the daemon is running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_network

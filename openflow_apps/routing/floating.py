@@ -5,8 +5,6 @@ Replies to the gateway are broadcast, because any bridge may have sent the reque
 A bridge learns only the addresses that the topology allows. Port security blocks forged announcements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

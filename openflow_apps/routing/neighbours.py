@@ -1,9 +1,6 @@
 """Build the flows that set a routed packet's destination MAC address, like static ARP entries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
-from itertools import chain
 
 from vswitchctl.model.flow import Flow
 from vswitchctl.model.switch import Neighbour, SwitchRouter
@@ -32,7 +29,7 @@ _NEIGHBOUR = {
 
 def neighbour_parts(routers: Iterable[SwitchRouter]) -> Parts:
     """Return one separately cached flow for each static ARP or IPv6 neighbour entry of the routers."""
-    return Parts(tuple(chain.from_iterable(router.neighbours for router in routers)), _neighbour_part)
+    return Parts(tuple(*router.neighbours for router in routers), _neighbour_part)
 
 
 def _neighbour_part(entry: Neighbour) -> Part:

@@ -6,8 +6,6 @@ placeholder MAC address.
 The switch keeps using a stale address until it is refreshed, even if the daemon is stopped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

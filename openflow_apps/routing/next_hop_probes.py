@@ -4,8 +4,6 @@ The switch counts the replies in flow counters instead of sending them to the da
 packet-ins therefore cannot make a next hop appear dead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from openflow_apps.icmp_arp_tcp_replies import build_address_request

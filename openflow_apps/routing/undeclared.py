@@ -10,8 +10,6 @@ The switch learns the source of a frame instead of the MAC address inside it. Ta
 that source, so an answer cannot direct packets to an endpoint, to a group or back to the gateway.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

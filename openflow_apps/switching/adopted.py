@@ -5,8 +5,6 @@ or given back. If the topology has a router or a DHCP service there, the switch 
 address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

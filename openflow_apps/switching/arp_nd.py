@@ -7,8 +7,6 @@ Only broadcast and multicast requests from endpoints are suppressed. Unicast req
 they pass unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from operator import itemgetter

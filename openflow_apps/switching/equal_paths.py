@@ -3,8 +3,6 @@
 They override the lookup flows of `l2.py`, which still serve every frame that must take the first path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

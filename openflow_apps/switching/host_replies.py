@@ -4,8 +4,6 @@ A DNAT rule of the host needs to see the replies, which br_netfilter ensures in 
 docs/design/adoption.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from ipaddress import IPv4Address

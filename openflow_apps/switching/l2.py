@@ -3,8 +3,6 @@
 The app fills tables classify, l2_lookup, flood and output. A frame that matches no flow is dropped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from functools import cache

@@ -7,8 +7,6 @@ Each port can learn a limited number of addresses per network, so a MAC flooding
 port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The flows that hold a link between bridges down, and that keep forged BFD frames off veth links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

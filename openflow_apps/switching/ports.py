@@ -3,8 +3,6 @@
 The input flows assign a frame to a network. The output flows add a VLAN tag or a tunnel header if necessary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from itertools import product

@@ -8,8 +8,6 @@
 The progress is printed to standard error.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import platform

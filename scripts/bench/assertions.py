@@ -6,8 +6,6 @@ check cannot stop early. The results are medians of the processor time. The last
 It also measures `validate --failures` on a chain, a ring and a fat tree of 500 bridges.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import resource

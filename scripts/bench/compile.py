@@ -10,8 +10,6 @@ floor        The time that Python needs just to copy the bytes of each flow into
 The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

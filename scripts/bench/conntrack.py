@@ -15,8 +15,6 @@ cannot reduce that part, so the ratios compare with it.
 The figures are medians. The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -7,8 +7,6 @@ Each ratio compares a handshake's passes through the datapath with its passes in
 The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence

@@ -13,8 +13,6 @@ timer_ms       The election timer at the start of the change.
 The last line of the output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

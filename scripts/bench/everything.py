@@ -12,8 +12,6 @@ than two seconds on the usual site. A marked task runs up to three times, and it
 the daemon and the switch also work by themselves. A command that a stated limit refuses is only named.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -14,8 +14,6 @@ rstp_silent    The link drops all frames there.
 The last line of the output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -12,8 +12,6 @@ connecting, because the daemon keeps its session. The last line is one JSON obje
 means that we are faster.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import platform

@@ -20,8 +20,6 @@ affects both. Above 1, we are faster. The table also has the 95% confidence inte
 line is one JSON object, whose `ratios` are the reciprocals, because they are times in the other benchmarks.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -19,8 +19,6 @@ If OVN is installed, a single host then runs the same VMs with OVN. The names of
 `ovn_`, and their CPU time is that of ovn-northd and ovn-controller. The last line of the output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

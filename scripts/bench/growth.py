@@ -21,8 +21,6 @@ the second half of the run is divided by the number of edits. The first 2,000 ed
 The last line of the output is JSON.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

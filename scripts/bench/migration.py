@@ -25,8 +25,6 @@ The times are medians. The last line is one JSON object, unless --table prints a
 --only-ours prints the table without the other setups, for long runs that look for a rare loss.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

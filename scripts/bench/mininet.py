@@ -10,8 +10,6 @@ The last line is one JSON object with the medians. A ratio is the median of the 
 below 1 if we are faster.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -13,8 +13,6 @@ shows how much of the lead comes from the newer Python. To install Ryu, run:
     DIR/bin/pip install --no-build-isolation ryu==4.34 eventlet==0.30.2
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import socket

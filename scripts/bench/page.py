@@ -11,8 +11,6 @@ The topology is defined in site_topology.py. One host runs a real daemon. The ot
 database, and the VMs do not run. Each figure is the median of the rounds. The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@ adds an endpoint. Each is measured with `--vms` VMs, and with ten times as many.
 last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import statistics

@@ -6,8 +6,6 @@ so run nothing else from this Python environment. The last line is one JSON obje
 whose ratio compares the start with `vswitchctl up` as root.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

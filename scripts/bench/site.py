@@ -26,8 +26,6 @@ ovn          Single database servers on Unix sockets.
 ovn_cluster  Raft clusters with as many members as the lab's cluster has, and TLS between the hosts.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

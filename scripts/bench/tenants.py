@@ -8,8 +8,6 @@ disturbed least. Each ratio is the time of a connection, divided by the time wit
 one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

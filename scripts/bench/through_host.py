@@ -4,8 +4,6 @@ Both clients are namespaces on this host, and send to one server behind the host
 peer's throughput divided by ours, as the median of the rounds. The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import subprocess

@@ -25,8 +25,6 @@ and so on, and flooding those packets would occupy ovs-vswitchd for seconds.
 The last line is one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import queue

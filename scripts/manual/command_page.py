@@ -1,7 +1,5 @@
 """Generate the command reference from the help texts."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator

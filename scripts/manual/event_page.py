@@ -1,7 +1,5 @@
 """Generate the reference of the events from their declarations in the code."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from itertools import pairwise

@@ -3,8 +3,6 @@
 A test compares the committed pages with the output of this program.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from command_page import command_page

@@ -1,7 +1,5 @@
 """Generate the reference of the topology file's keys from its JSON Schema."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

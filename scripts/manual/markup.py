@@ -1,7 +1,5 @@
 """Format text from the code as Markdown."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

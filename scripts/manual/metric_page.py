@@ -1,7 +1,5 @@
 """Generate the reference of the metrics from their declarations in the code."""
 
-from __future__ import annotations
-
 from markup import escape, page, table
 
 from vswitchctl.diagnostics.telemetry.metric_families import FAMILIES

@@ -1,7 +1,5 @@
 """Generate the list of the API's routes from their docstrings and access rules."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from fastapi.routing import APIRoute

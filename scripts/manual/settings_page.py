@@ -1,7 +1,5 @@
 """Generate the reference of the settings from their descriptions in the code."""
 
-from __future__ import annotations
-
 import typer.main
 from markup import escape, page, table
 

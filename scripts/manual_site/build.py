@@ -1,7 +1,5 @@
 """Build the manual as a site with MkDocs, unless the site is up to date. scripts/build-manual runs this."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import logging

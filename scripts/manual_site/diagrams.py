@@ -4,8 +4,6 @@ GitHub draws these blocks in the browser. That library is larger than the whole 
 styles, so the site has pictures instead. Only nodes and arrows are supported.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

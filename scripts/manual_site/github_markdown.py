@@ -1,7 +1,5 @@
 """Make Python-Markdown, which MkDocs uses, read the pages as GitHub does."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable

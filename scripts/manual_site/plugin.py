@@ -1,7 +1,5 @@
 """The MkDocs plugin that connects the other modules of this folder to the steps of a build."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Publish the files outside docs/ that readers of the manual need, and lead the links to them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

@@ -4,8 +4,6 @@ A page may not fetch JSON or start a worker if it is read from a disk or runs in
 may load a script.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Read the sidebar of the site from the two indexes, so that the order of the pages is stated only there."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a tier of the checks and tests. `scripts/test` prepares the machine, and describes the options."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -4,8 +4,6 @@ The units of a batch share one process, and with it a daemon, a lab or a kernel.
 once, and a pass when the batch ends, because only then is it known that nothing was left behind.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

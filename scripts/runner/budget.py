@@ -1,7 +1,5 @@
 """Chooses what to run when there is not enough time for all units."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Finds the units whose inputs have changed since they last ran."""
 
-from __future__ import annotations
-
 import functools
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Decides by `tests/full.toml` what the full tier leaves out while the code that it tests is unchanged."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace

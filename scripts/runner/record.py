@@ -1,7 +1,5 @@
 """The results and durations of earlier runs, which are kept outside the checkout."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

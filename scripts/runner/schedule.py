@@ -1,7 +1,5 @@
 """Decides which batch starts next, and calculates by the same rules how long a run takes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

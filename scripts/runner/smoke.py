@@ -1,7 +1,5 @@
 """Reads the selection of smoke tests from `tests/smoke.toml`."""
 
-from __future__ import annotations
-
 import tomllib
 from fnmatch import fnmatchcase
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The contents of the checkout, by which a result is tied to the code that produced it."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

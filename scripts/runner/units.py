@@ -1,7 +1,5 @@
 """The units into which the checks and tests are divided, and the commands that run them."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -1,7 +1,5 @@
 """Print the OpenAPI document in the form from which the TypeScript types of the web UI are generated."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

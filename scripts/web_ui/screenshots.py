@@ -6,8 +6,6 @@ Without a topology file, the script uses shop.yaml with some VMs. Only then does
 the screenshots of the manual.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 from collections.abc import Callable

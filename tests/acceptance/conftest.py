@@ -1,7 +1,5 @@
 """Hosts for the acceptance tests, and their logs in the report of a failed test."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 
 import pytest

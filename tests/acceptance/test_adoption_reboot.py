@@ -1,7 +1,5 @@
 """The installed service adopts libvirt's network `default`, and both directions survive a power cut."""
 
-from __future__ import annotations
-
 from tests.support.installed.checkout import native_release
 from tests.support.installed.hosts import Hosts
 from tests.support.installed.hypervisors import QEMU_CONF

@@ -1,7 +1,5 @@
 """The systemd settings of docs/how-to/route-between-networks.md start BIRD when the host boots."""
 
-from __future__ import annotations
-
 from tests.support.documents import block
 from tests.support.installed.checkout import native_release
 from tests.support.installed.hosts import Hosts

@@ -3,8 +3,6 @@
 These hosts may have no kernel datapath. tests/kernel/test_boot.py covers what only that datapath does.
 """
 
-from __future__ import annotations
-
 from tests.support.documents import block
 from tests.support.installed.checkout import native_release
 from tests.support.installed.host import Host

@@ -1,7 +1,5 @@
 """The package's timer writes a backup that restores a lost host, and its failure shows in `status`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

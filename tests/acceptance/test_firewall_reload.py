@@ -1,7 +1,5 @@
 """Under systemd, `systemctl reload nftables` ends no connection, from an upgrade to the purge."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.commands import run

@@ -1,7 +1,5 @@
 """The remedies for ufw and firewalld work, and so do their rules after the package is purged."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

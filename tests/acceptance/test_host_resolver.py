@@ -1,7 +1,5 @@
 """A resolver on the host gives the endpoints outside names, but none that are meant for the host alone."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import dns.reversename

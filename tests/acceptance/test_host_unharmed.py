@@ -1,7 +1,5 @@
 """Beside each firewall, a topology and the printed remedies change only what the file asks for."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

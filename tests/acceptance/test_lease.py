@@ -1,7 +1,5 @@
 """The example of docs/how-to/set-up-dhcp.md works on a host that has the package installed."""
 
-from __future__ import annotations
-
 import httpx
 import pytest
 

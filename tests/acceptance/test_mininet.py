@@ -1,7 +1,5 @@
 """The installed package imports a Mininet shape, runs an app on it, and pings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.installed.checkout import native_release

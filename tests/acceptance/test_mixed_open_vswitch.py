@@ -1,7 +1,5 @@
 """Members with the Open vSwitch of Debian 12 (3.1) and of Debian 13 (3.5) survive a schema conversion."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A host that shares its NIC gets its address from NetworkManager after a boot."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.installed.checkout import native_release

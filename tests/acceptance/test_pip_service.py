@@ -1,7 +1,5 @@
 """`vswitchctl service` sets up a host without the Debian package, as docs/how-to/install.md says."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.installed.checkout import native_release

@@ -1,7 +1,5 @@
 """The package can be removed and purged in every state of a host, and it refuses a harmful downgrade."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """From `init` to a VM on the internet, on a server with one /32 and one permitted MAC address."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -8,8 +8,6 @@ No step may print a warning that `EXPECTED_WARNINGS` lacks, and the everyday com
 To try single steps after the shortest setup, name them in the environment: SITE_STEPS="resolve_names ...".
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """An upgrade from the previous release's package asks nothing, and keeps the settings and the traffic."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

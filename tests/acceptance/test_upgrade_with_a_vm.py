@@ -1,7 +1,5 @@
 """A VM loses no packet when its host is upgraded from the previous release."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.installed.checkout import native_release

@@ -1,7 +1,5 @@
 """An operator follows docs/how-to/use-the-web-ui.md on a hypervisor that has the package installed."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.browser import chromium, open_page

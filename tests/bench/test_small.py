@@ -1,7 +1,5 @@
 """Each benchmark runs, and its ratios to the peers of the same run are at most twice the recorded ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.bench.results.small import BOUNDS, off

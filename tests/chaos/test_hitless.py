@@ -1,7 +1,5 @@
 """Changes and restarts at a packet a millisecond: what should not change loses none, nor its counters."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re
@@ -190,7 +188,7 @@ def sessions(stack: Stack) -> list[tuple[str, socket.socket]]:
             copy = libc.syscall(PIDFD_GETFD, handle, int(descriptor.name), 0)
             copied = socket.socket(fileno=copy)
             peer = copied.getpeername()
-        except (OSError, FileNotFoundError):
+        except OSError, FileNotFoundError:
             continue
         if str(peer).endswith(".mgmt"):
             found.append((Path(str(peer)).stem, copied))

@@ -1,7 +1,5 @@
 """kill -9 at any moment, then a restart: the same end, and flows that were right are not touched."""
 
-from __future__ import annotations
-
 import os
 import random
 import re

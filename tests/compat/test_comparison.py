@@ -1,7 +1,5 @@
 """The comparison reports each kind of broken promise, and it accepts additions."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 from inspect import Parameter, Signature

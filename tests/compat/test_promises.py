@@ -5,8 +5,6 @@ make it required, name it as code under "Before you upgrade" in the changelog, a
 second sentence. Leave `promises.txt` as it is.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.paths import ROOT

@@ -1,7 +1,5 @@
 """The topology files and the database of every recorded release load without loss."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

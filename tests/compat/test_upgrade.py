@@ -1,7 +1,5 @@
 """A server that an older version has started goes on, and its database is converted while it is served."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

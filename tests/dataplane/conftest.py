@@ -1,7 +1,5 @@
 """Fixtures on real daemons. Every test has its own; a missing program fails the test that needs it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A machine that came is announced: to a real Linux bridge, and to the Open vSwitch where it was."""
 
-from __future__ import annotations
-
 import re
 
 from openflow_apps.switching.learning import announcement

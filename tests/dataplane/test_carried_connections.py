@@ -1,7 +1,5 @@
 """Established connections go with their port to another Open vSwitch, behind rules that would end them."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

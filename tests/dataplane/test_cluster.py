@@ -1,7 +1,5 @@
 """`vswitchctl db`: a file becomes a cluster, hosts join and leave it, copies of it. Real ovsdb-servers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """Who may reach a database of several hosts, and write what: by TLS, with certificates good and bad."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

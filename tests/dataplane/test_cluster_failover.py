@@ -1,7 +1,5 @@
 """Clients of a database of three: its leader killed, its members frozen, its majority gone and back."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

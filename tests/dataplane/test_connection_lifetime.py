@@ -1,7 +1,5 @@
 """Timeout policies and the copies of a standby host, on a real switch whose clock the tests put forward."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whole tables of connections, of every kind, from one zone of a real conntrack to another."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The daily backup of a real database: which files stay, and what `doctor` says about a failure."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The daemon's connections to Open vSwitch, while there is no reconcile loop yet."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Callable
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The election timer of a running cluster follows the size of its database, or the setting."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

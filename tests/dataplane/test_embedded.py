@@ -1,7 +1,5 @@
 """The private databases and switch of `vswitchctl up`: started, repaired, upgraded, ended. Real daemons."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The start of a daemon on a database that release 0.8.0 has used under two host names."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 

@@ -1,7 +1,5 @@
 """A database member with a full disk is reported, and is repaired once the disk has room again."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import mmap

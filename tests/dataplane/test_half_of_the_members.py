@@ -1,7 +1,5 @@
 """Half of the members of a real database cluster are not a majority."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.database.cluster_hosts import Host, hosts, unite

@@ -1,7 +1,5 @@
 """The held copy of an exit host's table, in the real kernel."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A busy client or server delays a large change, but causes no error and no additional requests."""
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A client that follows insertions and deletions has the same topology as a client that reads all rows."""
 
-from __future__ import annotations
-
 import random
 
 from tests.support.database.clients import connect, lans

@@ -1,7 +1,5 @@
 """Records of migrations on a real ovsdb-server: each host writes its own, and anybody reads them together."""
 
-from __future__ import annotations
-
 import json
 from threading import Thread
 

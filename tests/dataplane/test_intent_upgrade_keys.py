@@ -1,7 +1,5 @@
 """A topology of an earlier release keeps its former defaults until its user's file is applied again."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.database.clients import Client, Open, acl, connect

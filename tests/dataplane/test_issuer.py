@@ -1,7 +1,5 @@
 """A member gives no credentials to a client that has only copied a request, or holds an old CA's key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """A host's certificate cannot claim a NIC that joined by its network's name on another host."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator

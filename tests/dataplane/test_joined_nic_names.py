@@ -1,7 +1,5 @@
 """The hosts agree on the domain that NETWORK/DOMAIN matches, in a real database."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Connections put into the kernel's own conntrack, which a firewall asks about the packets it forwards."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

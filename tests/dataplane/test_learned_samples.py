@@ -1,7 +1,5 @@
 """What PIPELINE.md shows of the tables that the switch fills itself: what it learned from these frames."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The libvirt hook needs no program except tc and bridge, and says when those fail."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

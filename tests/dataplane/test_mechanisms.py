@@ -4,8 +4,6 @@ A profile with `mechanism: queue` or `police`, or with `min_rate`, is refused th
 Where one of these fails, the datapath has learned something, and features/qos/checks.py refuses too much.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

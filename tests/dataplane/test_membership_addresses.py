@@ -1,7 +1,5 @@
 """Check which new addresses a member accepts, with a real database and TLS on the loopback device."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from ipaddress import ip_address

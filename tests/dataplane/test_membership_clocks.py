@@ -3,8 +3,6 @@
 The tests shift the clock that one module sees. OpenSSL always sees the real time.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

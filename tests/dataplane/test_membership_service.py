@@ -1,7 +1,5 @@
 """Check whom the membership service admits, with a real database and TLS on the loopback device."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack

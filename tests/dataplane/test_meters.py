@@ -1,7 +1,5 @@
 """Meters on a real switch: read back as sent, changed, removed; what is not ours stays; restarts."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.switch.instances import Ovs

@@ -1,7 +1,5 @@
 """The socket that a migrating connection leaves behind is as silent as a paused VM."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

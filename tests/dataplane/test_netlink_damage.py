@@ -1,7 +1,5 @@
 """The netlink driver makes what is declared, from any starting point, and takes it away again."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The host's own addresses and routes move to its port in place of an uplink's device, and back, whole."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

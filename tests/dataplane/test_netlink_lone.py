@@ -1,7 +1,5 @@
 """Namespaces whose gateway alone is on the link, as with an address of /32 or /128."""
 
-from __future__ import annotations
-
 from tests.support.commands import run
 from tests.support.switch.netlink_host import Host
 

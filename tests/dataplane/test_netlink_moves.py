@@ -1,7 +1,5 @@
 """What takes another's place, changes hands, or became another's since the plan; and who is told of it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """What is not ours stays, a refusal concerns its own change, and a crash leaves what the next run cleans."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A TAP that was taken from its Linux bridge ends up there again, however long another device holds it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

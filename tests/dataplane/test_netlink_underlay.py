@@ -1,7 +1,5 @@
 """The device towards other hosts has the address that the file says, for as long as tunnels need it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What the host does with a device is read from the kernel as it is now."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The driver reads only the devices of a starting VM, and has the same result as a complete reading."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from random import Random

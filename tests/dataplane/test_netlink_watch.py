@@ -1,7 +1,5 @@
 """The netlink driver's view is true and cached, whoever reads and changes at once; nothing is left behind."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

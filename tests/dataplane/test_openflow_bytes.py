@@ -3,8 +3,6 @@
 The diff compares bytes, so a single difference here would be a flow that is rewritten for ever.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

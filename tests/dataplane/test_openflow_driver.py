@@ -1,7 +1,5 @@
 """The OpenFlow driver on a real switch: changes, refusals, drift, and sessions that come and go."""
 
-from __future__ import annotations
-
 import os
 import queue
 import signal

@@ -1,7 +1,5 @@
 """ovs-ofctl can dump the flows of the example topologies with every version of OpenFlow."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.commands import run

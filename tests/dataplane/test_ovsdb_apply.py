@@ -1,7 +1,5 @@
 """Bridges and ports made, changed and removed in Open vSwitch's database, witnessed by ovs-vsctl and ip."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

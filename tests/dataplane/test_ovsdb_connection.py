@@ -1,7 +1,5 @@
 """Open vSwitch comes, goes and comes back; and what we rest on of it."""
 
-from __future__ import annotations
-
 import json
 import socket
 import struct

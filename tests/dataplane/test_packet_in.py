@@ -1,7 +1,5 @@
 """Packets that come up from a real switch, answers that go down, and the limit on them."""
 
-from __future__ import annotations
-
 import queue
 import re
 import threading

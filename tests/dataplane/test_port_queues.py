@@ -1,7 +1,5 @@
 """Queues of ports in Open vSwitch's database and, by tc(8), in the kernel: made, changed, healed, removed."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

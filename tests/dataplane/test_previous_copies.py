@@ -1,7 +1,5 @@
 """A backup and a host's saved topologies that 0.13.0 itself has written keep their former defaults."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The probe itself, on networks that `ip` made: plain Linux bridges, one for each network, or one too few."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Real packets of every kind of traffic, on networks that `ip` made: who answers is known by name."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Checks the netlink calls that pyroute2 makes against the kernel."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from contextlib import closing

@@ -1,7 +1,5 @@
 """What is read ahead at the start is read once, and what changes after that is noticed as ever."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Callable, Iterator
 

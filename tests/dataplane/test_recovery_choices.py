@@ -1,7 +1,5 @@
 """The recovery of VMs acts only on what is certain, with a real database and a silent host hv3."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from types import SimpleNamespace
 

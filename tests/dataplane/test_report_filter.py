@@ -1,7 +1,5 @@
 """A member checks each report of another host against the host's certificate and its quotas."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

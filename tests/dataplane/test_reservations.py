@@ -1,7 +1,5 @@
 """Automatic addresses return after every way back, in a real database whose hosts report their VMs."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A restore into a real database, whose hosts are clients that report their VMs."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -6,8 +6,6 @@ loops for ever if that action is in another list (dpif_execute_helper_cb in lib/
 datapath actions is the same on both datapaths, so simulated ports show which frames would do that.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """A client restores its topologies from its disk while the database is down, and catches up later."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from pathlib import Path

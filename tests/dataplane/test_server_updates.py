@@ -1,7 +1,5 @@
 """The database servers follow an update of their program, unless that would cost the quorum."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A host redirects the traffic of a migrated VM before it does anything that grows with the number of VMs."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Connections translated by NAT go on in another conntrack table, with the same outer address and port."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A write takes effect at most once, and succeeds only with a majority."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """PIPELINE.md shows what the code makes: its tables, and its dumps line by line."""
 
-from __future__ import annotations
-
 import re
 from operator import itemgetter
 from pathlib import Path

@@ -3,8 +3,6 @@
 Run this file as a program to write the expectations anew; read the difference before you keep it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

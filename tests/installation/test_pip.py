@@ -3,8 +3,6 @@
 These tests need the package registries of pip and npm, so they do not run in scripts/isolated.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

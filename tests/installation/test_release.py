@@ -3,8 +3,6 @@
 These tests need the package registries, so they do not run in scripts/isolated.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

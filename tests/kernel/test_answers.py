@@ -1,7 +1,5 @@
 """What the switch answers by itself: ovs-vswitchd changes such packets for the kernel's datapath."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

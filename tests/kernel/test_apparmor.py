@@ -1,7 +1,5 @@
 """A joined VM works under enforced AppArmor profiles, and with an Open vSwitch that is not root."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Iterator

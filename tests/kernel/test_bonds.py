@@ -1,7 +1,5 @@
 """Bonded uplinks on the kernel's datapath."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

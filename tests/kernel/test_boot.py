@@ -1,7 +1,5 @@
 """A host stays reachable when its services start in the order of a boot, with or without the daemon."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

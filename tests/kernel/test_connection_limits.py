@@ -1,7 +1,5 @@
 """The kernel datapath has connection limits only while a tenant could otherwise exhaust the table."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Connections on the kernel's datapath: some are rejected, and one is transferred."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

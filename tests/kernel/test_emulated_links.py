@@ -1,7 +1,5 @@
 """Real packets have the delay, the rate and the loss that `trace` predicts. These tests need netem."""
 
-from __future__ import annotations
-
 import copy
 import json
 import math

@@ -1,7 +1,5 @@
 """Encrypted tunnels between two lab hosts, observed with packet sockets on the underlay."""
 
-from __future__ import annotations
-
 import json
 import socket
 import struct

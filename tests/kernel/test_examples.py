@@ -1,7 +1,5 @@
 """Examples on the kernel's datapath, with real packets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

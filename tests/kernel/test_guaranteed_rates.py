@@ -4,8 +4,6 @@ The machine's senders stall now and then, so that only ratios say something: whe
 guarantees of 15 and 2 in 20 Mbit/s give 15.9 and 3.2.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

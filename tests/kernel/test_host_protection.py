@@ -1,7 +1,5 @@
 """No endpoint reaches the host's IP stack on the kernel datapath, whose ports must not have a tc filter."""
 
-from __future__ import annotations
-
 import json
 
 from tests.support.commands import run

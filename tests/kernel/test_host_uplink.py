@@ -1,7 +1,5 @@
 """The host's own interface as an uplink, on the kernel's datapath: its connections survive that."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

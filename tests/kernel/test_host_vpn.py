@@ -1,7 +1,5 @@
 """The VMs follow the host into a WireGuard VPN with routing rules, and the host's own paths stay the same."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from contextlib import contextmanager
 

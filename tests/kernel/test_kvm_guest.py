@@ -4,8 +4,6 @@ User Mode Linux has neither KVM nor vhost-net. Run this test with `scripts/kerne
 processor supports nested virtualization.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

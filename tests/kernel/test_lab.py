@@ -1,7 +1,5 @@
 """Hosts of a lab, each with the datapath of the kernel, joined by tunnels."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from tests.support.api.rest import rest

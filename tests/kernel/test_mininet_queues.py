@@ -1,7 +1,5 @@
 """Imported queues and VLANs behave as under Mininet, which needs netem and 802.1Q devices for them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 from statistics import median

@@ -1,7 +1,5 @@
 """On the kernel datapath, a capture and a mirror follow a namespace that migrates between two hosts."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

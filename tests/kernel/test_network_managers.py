@@ -1,7 +1,5 @@
 """A NIC is shared while the host's network manager runs, which can then take the port over."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The cluster's own traffic shares one NIC with the uplink, and the site survives a power cut."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """On the kernel datapath, a tenant's packet-ins pass the tenant's own meter."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

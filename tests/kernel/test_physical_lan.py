@@ -1,7 +1,5 @@
 """Two bridges with an uplink each to one physical LAN, and a gateway that survives the loss of one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

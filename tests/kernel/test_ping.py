@@ -1,7 +1,5 @@
 """`vswitchctl ping` on a kernel that has netem, and the default limit of 1,024 neighbours."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`scripts/quickstart` on the datapath of the kernel: its example, traces, packets between all endpoints."""
 
-from __future__ import annotations
-
 import subprocess
 
 from tests.support.daemon.stack import Stack

@@ -1,7 +1,5 @@
 """What the kernel's datapath cannot do is refused before anything is made, and the remedy is one."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

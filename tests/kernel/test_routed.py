@@ -3,8 +3,6 @@
 All tests share it, for each change takes long where the machine is emulated.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from collections.abc import Iterator

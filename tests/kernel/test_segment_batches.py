@@ -1,7 +1,5 @@
 """With segmentation offload, the kernel meters many segments as one packet."""
 
-from __future__ import annotations
-
 import socket
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """DHCP and DNS on the kernel's datapath."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

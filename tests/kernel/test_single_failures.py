@@ -1,7 +1,5 @@
 """The rows of the table of single failures that need WireGuard. The others are in tests/multihost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Hosts of a lab on a physical LAN, on the datapath of the kernel. Importing one that is there already."""
 
-from __future__ import annotations
-
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """A machine's TAP that the kernel's datapath holds: it ends up in the Linux bridge that it was taken from."""
 
-from __future__ import annotations
-
 import contextlib
 
 from tests.support.switch.instances import open_vswitch

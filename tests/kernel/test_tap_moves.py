@@ -3,8 +3,6 @@
 The VM comes from libvirt's test driver, and the test plays its guest on a real TAP device. No QEMU is needed.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import select

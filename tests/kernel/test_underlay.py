@@ -1,7 +1,5 @@
 """Where tunnels end, on a host whose bridges are the kernel's, and on one that has both kinds."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An address of the host on an uplink of the kernel's datapath: found where it came later."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

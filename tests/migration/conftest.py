@@ -1,7 +1,5 @@
 """Three hosts with a libvirtd each, and a guest that moves between them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

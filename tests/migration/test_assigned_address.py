@@ -1,7 +1,5 @@
 """A VM keeps the address that was chosen for its name, and its port group, wherever it runs or is made."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Guests away from home: plans of what is applied stay empty, and a host that dies is no end."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.migration.guests import OTHER, GuestLab

@@ -1,7 +1,5 @@
 """A capture follows a VM through live migrations."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

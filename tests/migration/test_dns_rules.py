@@ -1,7 +1,5 @@
 """A VM that may reach only one name keeps downloading from it through live migrations."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import closing, contextmanager, suppress

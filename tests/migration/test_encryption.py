@@ -1,7 +1,5 @@
 """A capture between the hosts shows a VM's memory and disk only if the migration asks for plain text."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Whoever dies at whichever step: a migration ends finished or taken back, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """A guest that joined its network by name migrates with its address, its name, and its connections."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The audit record of a VM that joined its network by name survives a live migration."""
 
-from __future__ import annotations
-
 from itertools import product
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Migrate a VM with local disks. Every command is typed on hv3, which is neither source nor destination."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A mirror to a sensor on another host follows live migrations of the source and of the sensor."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections import Counter

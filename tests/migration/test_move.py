@@ -1,7 +1,5 @@
 """A guest moves by libvirt's own hand, and its network with it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.migration.guests import GuestLab

@@ -1,7 +1,5 @@
 """`migrate` does not lower the MTU of a network under running VMs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

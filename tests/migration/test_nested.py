@@ -1,7 +1,5 @@
 """What switches know of a guest goes with it."""
 
-from __future__ import annotations
-
 from tests.support.migration.guests import GuestLab
 from tests.support.waiting import until
 

@@ -1,7 +1,5 @@
 """A migration that cannot finish ends soon with its reason, and leaves the VM running."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A VM that joined by name migrates while it is paused, several times in a row."""
 
-from __future__ import annotations
-
 import json
 import time
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """A guest moves between hosts on one physical LAN without tunnels, beside the same by tunnels."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`scripts/quickstart --migration` as a person runs it, with one round."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

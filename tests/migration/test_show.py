@@ -1,7 +1,5 @@
 """`show` finds a VM on another host, and tells whether the VM has taken its lease."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

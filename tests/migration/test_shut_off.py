@@ -1,7 +1,5 @@
 """A guest that does not run goes by its definition: what it would lose there is named, and kept."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

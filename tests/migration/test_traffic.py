@@ -1,7 +1,5 @@
 """What guests say and hear while they move: all that they may, once, and nothing else."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Connections that are translated (NAT) go on when the guest moves between hosts on one physical LAN."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Other ways for a guest to get to another host than a live migration that both daemons see."""
 
-from __future__ import annotations
-
 import json
 import re
 

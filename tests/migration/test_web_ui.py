@@ -1,7 +1,5 @@
 """An operator diagnoses and migrates real VMs in the web UI."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """An accepted warning is hidden on every host, and lasts as long as its object and its facts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

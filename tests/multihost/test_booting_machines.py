@@ -1,7 +1,5 @@
 """A router's ARP requests cost no machine its address, and attract no traffic to a standby host."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

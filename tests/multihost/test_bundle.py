@@ -1,7 +1,5 @@
 """`doctor --bundle` in a cluster that is being upgraded, and that loses its quorum and a daemon."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

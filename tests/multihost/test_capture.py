@@ -1,7 +1,5 @@
 """Captures between the member hv1 and the ordinary host hv2, which has the namespaces `two` and `mover`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.api.rest import rest

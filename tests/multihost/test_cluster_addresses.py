@@ -1,7 +1,5 @@
 """Give the hosts of a running cluster new addresses, and check that a change still reaches each of them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Remove and add the hosts of a running cluster, and check their certificates with real connections."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

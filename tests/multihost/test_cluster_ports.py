@@ -1,7 +1,5 @@
 """Close ports with a real firewall, and check which host `cluster status` and `doctor` blame."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

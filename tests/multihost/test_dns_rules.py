@@ -1,7 +1,5 @@
 """The learned addresses and the connections of a DNS rule follow a namespace to other hosts."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

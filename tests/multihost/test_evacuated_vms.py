@@ -1,7 +1,5 @@
 """A VM follows every change directly after its migration, even if its former host is switched off."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing

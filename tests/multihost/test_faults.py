@@ -1,7 +1,5 @@
 """What fails, fails alone: endpoints that have nothing to do with it lose no packet, and all converge."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An address that moves between machines on two hosts, reached from a network on a third one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

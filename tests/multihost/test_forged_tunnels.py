@@ -1,7 +1,5 @@
 """No network reaches another one by frames that look like the tunnel packets of its host."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Routine changes and half-broken hosts must not interrupt NAT on a shared LAN."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

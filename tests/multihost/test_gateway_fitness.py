@@ -1,7 +1,5 @@
 """NAT runs on a host that has all its networks, and a fault moves only the gateways that it concerns."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack

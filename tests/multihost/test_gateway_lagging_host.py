@@ -1,7 +1,5 @@
 """The guests of a host that applies a change late must end up with the gateway on their own bridge."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

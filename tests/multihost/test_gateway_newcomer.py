@@ -1,7 +1,5 @@
 """A host that gets its first uplink to a LAN listens before it runs a gateway."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A gateway runs on a host that has its tunnels and its connections, also after several failures at once."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

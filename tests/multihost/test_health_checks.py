@@ -1,7 +1,5 @@
 """Check targets across a physical LAN and across tunnels, while hosts lose power."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """The logs and the totals of a site, as they look from a host other than the one concerned."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """A host keeps its networks and its VMs' addresses under a new host name, and on a replacement machine."""
 
-from __future__ import annotations
-
 import json
 from contextlib import contextmanager
 

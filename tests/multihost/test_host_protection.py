@@ -1,7 +1,5 @@
 """An endpoint does not reach another host's IP stack through an untagged LAN."""
 
-from __future__ import annotations
-
 import json
 
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """The site templates of init work unedited in a lab, and init proposes the hosts of the lab's cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """On two hosts with tunnels, no packet arrives that a randomly generated topology forbids."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`vswitchctl lab`: machines that are apart, commands on them, faults, and nothing left of it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

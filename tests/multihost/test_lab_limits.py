@@ -1,7 +1,5 @@
 """The daemons of the tests' lab hosts run under the limits of the systemd unit."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemon.service_limits import assert_confined

@@ -1,7 +1,5 @@
 """Networks of large packets, each on one host, whose router leads by tunnels that carry less."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Planned work on a host: the check of a migration's destination, and the maintenance mode."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

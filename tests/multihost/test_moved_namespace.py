@@ -1,7 +1,5 @@
 """A namespace away from home: the plan of the file that is applied stays empty."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """Address translation on a physical LAN of three hosts: by which host, and connections that survive it."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

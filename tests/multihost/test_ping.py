@@ -1,7 +1,5 @@
 """Pings between the member hv1, which has `one`, and the ordinary host hv2, which has `two` and `mover`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

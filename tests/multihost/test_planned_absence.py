@@ -1,7 +1,5 @@
 """A host that was found safe to switch off fails no command while it is off, and the commands name it."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

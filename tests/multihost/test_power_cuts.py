@@ -1,7 +1,5 @@
 """After a power cut of the whole site, nothing that was revoked, denied or expired comes back."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Probes between the member hv1, which has `one`, and the ordinary host hv2, which has `two` and `mover`."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Random faults of links, tunnels and uplinks on three hosts, also without the database."""
 
-from __future__ import annotations
-
 import json
 import random
 import socket

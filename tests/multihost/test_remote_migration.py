@@ -1,7 +1,5 @@
 """The member hv1 controls the migrations of the ordinary host hv2, but hv2 cannot control those of hv1."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A switch of a machine without a daemon, managed over TLS: one Open vSwitch at home, one far away."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

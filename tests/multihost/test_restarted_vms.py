@@ -3,8 +3,6 @@
 Each step continues where the previous step ended. The web server of a VM replies with the name of its host.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

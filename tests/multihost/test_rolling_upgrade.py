@@ -1,7 +1,5 @@
 """An upgrade goes from host to host, from an older release to this version, while traffic passes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """An undeclared machine on a LAN stays connected through a failover, a migration and an upgrade."""
 
-from __future__ import annotations
-
 import json
 import socket
 from contextlib import ExitStack

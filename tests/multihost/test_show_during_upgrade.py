@@ -1,7 +1,5 @@
 """`show` of this release lists the objects of a daemon that still runs the previous release."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

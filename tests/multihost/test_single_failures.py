@@ -1,7 +1,5 @@
 """No single failure cuts a healthy host off for longer than the manual says, and no report of it is false."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Traffic stays off a working uplink or tunnel while it flaps, and off a relay that is in maintenance."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from contextlib import contextmanager

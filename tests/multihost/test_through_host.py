@@ -1,7 +1,5 @@
 """The endpoints of a cluster share one exit host, which keeps them away from all hosts."""
 
-from __future__ import annotations
-
 import json
 import sys
 

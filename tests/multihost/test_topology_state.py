@@ -1,7 +1,5 @@
 """`show topology` has the state of all hosts, whichever is asked: one without power, and one never seen."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A tunnel that fails while others of its overlay work: a host that reaches both ends relays."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

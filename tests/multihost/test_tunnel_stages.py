@@ -1,7 +1,5 @@
 """The stages of a trace through a tunnel between two hosts."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """Tunnels between hosts: a daemon and an Open vSwitch of its own in each of three network namespaces."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A majority that was taken for lost comes back: two databases, which hosts name, made one by the advice."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 The second host is not a member of the database, so it cannot store anything about its maintenance itself.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A cluster of 0.13.0 upgrades host by host, and keeps the traffic that the new defaults would take."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

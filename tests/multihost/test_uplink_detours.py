@@ -1,7 +1,5 @@
 """A host leaves its uplink only for a fault of its own, and hosts that disagree cause no loop."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

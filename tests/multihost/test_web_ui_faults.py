@@ -1,7 +1,5 @@
 """After random faults, the header, the lists and both maps agree with `status` and with real pings."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

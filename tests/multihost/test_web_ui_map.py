@@ -1,7 +1,5 @@
 """The map, the path and the traffic of the web UI on three real hosts that are joined by tunnels."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The check of assertions agrees with a model that tries every packet of every VM that could join."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """After random small writes, the exported text has all its comments, and applying it changes nothing."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A plan shares its comparisons among senders that NAT makes alike, and finds the same as without that."""
 
-from __future__ import annotations
-
 import copy
 from random import Random
 

@@ -1,7 +1,5 @@
 """The history reads only what has changed and judges only the involved objects, with the same results."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """No answer about a change depends on whether tenants, networks, routers and nodes share their names."""
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import pairwise

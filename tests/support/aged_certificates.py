@@ -1,7 +1,5 @@
 """Issue a host's certificate as if the clock had shown another time."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta, tzinfo
 
 import pytest

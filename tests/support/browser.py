@@ -1,7 +1,5 @@
 """Helpers for tests that use the web UI in Chromium."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Helpers for browser tests that use the editor and the dialogs that change a topology."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from playwright.sync_api import Locator, Page, expect

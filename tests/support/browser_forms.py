@@ -1,7 +1,5 @@
 """Helpers for browser tests that change a topology with the forms of the web UI."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser_editor import apply_and_keep, button, preview

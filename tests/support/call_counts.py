@@ -1,7 +1,5 @@
 """Measures the cost of a function by counting calls, which does not depend on the speed of the host."""
 
-from __future__ import annotations
-
 import cProfile
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Run the programs with which the tests check the product independently, such as `ip` and `ovs-vsctl`."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """A text with every kind of control character, and a check that none of them reached the terminal."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

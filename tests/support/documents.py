@@ -1,7 +1,5 @@
 """What the documents show, for tests that run it as it stands: found by what it is, on whichever page."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Topologies in the shapes of a textbook, for the tests of drawings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """Git repositories that tests create."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A block with the key `name` is a complete file. A block that begins with a comme
 Any other block is a fragment, which is merged into the page's previous file.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import yaml

@@ -1,7 +1,5 @@
 """Run commands as users without any privilege."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

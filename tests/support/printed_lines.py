@@ -1,7 +1,5 @@
 """Lines that a program prints, read with a time limit: a timeout error says which lines came instead."""
 
-from __future__ import annotations
-
 import json
 import queue
 import threading

@@ -1,7 +1,5 @@
 """The earlier releases from which tests upgrade."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

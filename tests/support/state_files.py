@@ -3,8 +3,6 @@
 To record the files of a release, run this file with that release's Python, and give it a directory.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

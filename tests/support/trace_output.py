@@ -1,7 +1,5 @@
 """Parses the default output of `vswitchctl trace`."""
 
-from __future__ import annotations
-
 import re
 
 

@@ -1,14 +1,9 @@
 """Wait for a condition that has no event, such as the output of `ip` or `ovs-ofctl`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from vswitchctl.runtime.time_scale import scaled
-
-T = TypeVar("T")
 
 PATIENCE = scaled(60.0)
 """Seconds that a wait for something certain may take on a slow machine."""
@@ -16,7 +11,7 @@ PATIENCE = scaled(60.0)
 MAX_SHOWN_PROBLEMS = 30
 
 
-def until(condition: Callable[[], T | None], what: str, seconds: float = PATIENCE) -> T:
+def until[T](condition: Callable[[], T | None], what: str, seconds: float = PATIENCE) -> T:
     """Call `condition` until it returns a true value, and return that value. `what` names the condition.
 
     The pause after a call is as long as the call, because the awaited process needs the processor too.

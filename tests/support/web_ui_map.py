@@ -1,7 +1,5 @@
 """Helpers that read the map of the web UI, and check its geometry as the browser has rendered it."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from playwright.sync_api import Locator, Page

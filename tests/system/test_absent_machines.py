@@ -1,7 +1,5 @@
 """Nothing answers ARP or neighbour discovery for a machine that is shut off, on any bridge."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """ACLs with real packets: the documents' example, rules taken away, and a neighbour of the same addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

@@ -1,7 +1,5 @@
 """A blocked connection is found by its addresses, and allowed with `acl add`."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

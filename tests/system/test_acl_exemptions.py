@@ -1,7 +1,5 @@
 """The exemptions from ACLs end at the local link, and a denied peer has no way in by link-local IPv6."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 

@@ -1,7 +1,5 @@
 """The peer `outside` with real packets, behind a router whose outer LAN has private addresses."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Link discovery keeps a link that it probes rarely, and deletes one that loses its frames."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support import documents

@@ -1,7 +1,5 @@
 """`app run` starts, configures and ends apps as ryu-manager does. These tests need no switch."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from pathlib import Path

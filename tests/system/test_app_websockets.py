@@ -1,7 +1,5 @@
 """Chromium talks to the WebSocket routes of apps."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The daemon refuses each command that would break an assertion, and says what the packets would do."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Audit mode with real packets: the record, the suggested rules, and the protections that remain."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The BGP guide works with two real BIRD daemons."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Uplinks of several interfaces, towards a second Open vSwitch that plays the physical switch."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import time

@@ -1,7 +1,5 @@
 """`doctor --bundle` on a real host, whose logs and settings are full of secrets."""
 
-from __future__ import annotations
-
 import base64
 import os
 import signal

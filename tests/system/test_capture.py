@@ -1,7 +1,5 @@
 """`vswitchctl capture` on one host: its outputs, its filters, its reports of loss and its processes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

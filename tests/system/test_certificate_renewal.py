@@ -1,7 +1,5 @@
 """The daemon of a single host renews its certificate, and serves the new one to a client with the old CA."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Each change tells its impact afterwards, and a plan tells the hits of the rules that it removes."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Closing an ACL closes everything that it admitted, even if the guest stays silent."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

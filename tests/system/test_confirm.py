@@ -1,7 +1,5 @@
 """`apply --confirm`: a change is rolled back by the daemon unless it is confirmed in time."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

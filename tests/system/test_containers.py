@@ -1,7 +1,5 @@
 """A Podman container in a namespace node, as docs/how-to/run-a-container.md describes it."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """`vswitchctl exec` and the Python client run programs in namespaces, and leave nothing behind."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`app run` meets the bridges that were applied before it has started."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An app sees the ports of a bridge and their state as it does with Mininet."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The flows of a learning app stay right through changes, because a port keeps its number."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A bridge offers its controller only the chosen versions, and reaches it under any user."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

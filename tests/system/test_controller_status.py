@@ -1,7 +1,5 @@
 """`status` follows a controller's connections at once, although Open vSwitch reports them late."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from pathlib import Path

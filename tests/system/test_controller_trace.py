@@ -1,7 +1,5 @@
 """`trace` and `flows` lead to the line of an app that has installed a flow."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The lines and the commands that a trace names for an app lead to the real cause."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`trace` leads to the line of each kind of bug in an app, and the Python client notices a broken app."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from datetime import UTC, datetime

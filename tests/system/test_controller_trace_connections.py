@@ -1,7 +1,5 @@
 """On random flows and groups of a controller, `trace` agrees with the pings and connections of Linux."""
 
-from __future__ import annotations
-
 import fcntl
 import re
 import socket

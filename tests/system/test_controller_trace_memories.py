@@ -1,7 +1,5 @@
 """A trace tells an absent controller, an expired flow and a forgotten packet-in from the present."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import networkx as nx

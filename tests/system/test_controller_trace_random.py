@@ -1,7 +1,5 @@
 """On random flows of a controller, `trace` agrees with real packets and with the counters of the flows."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections import Counter

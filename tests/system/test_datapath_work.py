@@ -1,7 +1,5 @@
 """A packet costs the datapath only the work that its own path needs. See docs/design/datapaths.md."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from functools import partial

@@ -1,7 +1,5 @@
 """The daemon's plan names a removed ACL, and real packets confirm the impact that it predicts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Addresses, routers and names by DHCP, DHCPv6, router advertisements and DNS, asked for by real clients."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

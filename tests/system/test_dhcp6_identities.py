@@ -1,7 +1,5 @@
 """Only the MAC address of a DHCPv6 client decides its lease."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

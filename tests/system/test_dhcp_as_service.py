@@ -1,7 +1,5 @@
 """DHCP and DNS work under the umask and the capabilities of the systemd unit, also after an upgrade."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A network that stops advertising its IPv6 router withdraws the default route of its guests."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The leases that dnsmasq keeps in memory never override the topology."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

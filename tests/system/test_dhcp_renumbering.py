@@ -1,7 +1,5 @@
 """An endpoint learns of a new IPv4 address when it renews, and gains nothing else from its old address."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

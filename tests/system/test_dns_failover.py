@@ -1,7 +1,5 @@
 """An endpoint resolves a name even if the first resolver fails, refuses, is slow or is silent."""
 
-from __future__ import annotations
-
 import socket
 import socketserver
 import struct

@@ -1,7 +1,5 @@
 """Commands in a namespace resolve names as a VM does, and the host hears the multicast DNS of a guest."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from pathlib import Path

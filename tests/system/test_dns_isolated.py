@@ -1,7 +1,5 @@
 """A network without a way out forwards DNS queries only on request, or after an upgrade."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

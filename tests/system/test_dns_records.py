@@ -1,7 +1,5 @@
 """A network's own DNS records are answered by real dnsmasq processes, and only to its tenant's networks."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

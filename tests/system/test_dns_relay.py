@@ -1,7 +1,5 @@
 """The DNS relay passes only ordinary queries to the host's resolver, and limits their rate."""
 
-from __future__ import annotations
-
 import json
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """ACL rules with DNS names, checked with real packets to a server whose address changes with every lookup."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

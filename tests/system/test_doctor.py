@@ -1,7 +1,5 @@
 """doctor on a real host: nothing wrong with a healthy one, and of each fault that one finding."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

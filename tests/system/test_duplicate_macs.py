@@ -1,7 +1,5 @@
 """A second machine with a declared MAC is cut off: `macs`, `doctor` and `events` name both places."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

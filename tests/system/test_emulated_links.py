@@ -1,7 +1,5 @@
 """A link with a rate alone works on any kernel. tests/kernel has the tests that need netem."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

@@ -1,7 +1,5 @@
 """Paths of equal cost share the connections, and their groups are reconciled, traced and verified."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

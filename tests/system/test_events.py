@@ -1,7 +1,5 @@
 """What happens on a real switch is told as it happens, and what goes through it is counted."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

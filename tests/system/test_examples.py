@@ -1,7 +1,5 @@
 """Every example: applied, proven by real packets, unchanged on a second look, and gone without a trace."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A namespace of another program gets a port with ACLs, gets it back when it is recreated, and survives."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

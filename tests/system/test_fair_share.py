@@ -1,7 +1,5 @@
 """A tenant that opens connections without end harms itself alone, and doctor names the interface."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

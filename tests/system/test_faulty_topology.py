@@ -1,7 +1,5 @@
 """A topology that does not compile stops no other topology, and a reconcile pass that hangs is reported."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

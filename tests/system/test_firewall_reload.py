@@ -1,7 +1,5 @@
 """A firewall that runs `flush ruleset` ends no connection of a router with `through_host`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor

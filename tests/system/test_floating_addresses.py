@@ -1,7 +1,5 @@
 """Addresses that move between machines, reached from behind a gateway: real packets on three bridges."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Programs read a real switch through /flows, the routes of ofctl_rest and the Python client."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Queries of flows on a real switch, held against ovs-ofctl as an independent witness."""
 
-from __future__ import annotations
-
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Flow queries read whatever a controller installs, and agree with ovs-ofctl about it."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`doctor` names a foreign Mirror row, and reports an error if the mirror affects an endpoint."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Releases before 3.3 have no limits in their database, so there the foreign zone has only a row.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Connections outlive a restart of Open vSwitch that forgets them, whichever side speaks first."""
 
-from __future__ import annotations
-
 import select
 import socket
 import subprocess

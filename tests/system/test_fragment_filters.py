@@ -1,7 +1,5 @@
 """The switch sees the port and the ICMP type 0 in a fragment, which must not get it past a filter."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Requests leave no reference cycles that hold a topology, because `gc.freeze` would make them a leak."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

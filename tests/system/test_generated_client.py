@@ -1,7 +1,5 @@
 """A client that openapi-python-client makes of the OpenAPI document, and a daemon that it works with."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

@@ -1,7 +1,5 @@
 """The commands that a new user guesses, against a real daemon and a real switch."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ The test goes through a page from top to bottom. Namespaces stand in for the VMs
 veth pairs for the host's NICs. tests/vm/test_tutorials.py runs the tutorials, with real VMs.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

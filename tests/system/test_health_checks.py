@@ -1,7 +1,5 @@
 """Let the targets of port forwards fail, and see with real connections which targets are used."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

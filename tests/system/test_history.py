@@ -1,7 +1,5 @@
 """Roll-back with real packets: of a rule, and of a whole topology that was destroyed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

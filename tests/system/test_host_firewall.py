@@ -1,7 +1,5 @@
 """`status` names a firewall that drops the packets in a Linux bridge, and its remedy works."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.commands import run

@@ -1,7 +1,5 @@
 """The host itself as a member of a network: what does not work is said, and what the manual shows works."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

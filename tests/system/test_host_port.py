@@ -1,7 +1,5 @@
 """A `host-port` node lets the host reach endpoints with TCP, and keeps the endpoints out of the host."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import contextmanager, suppress
 from pathlib import Path

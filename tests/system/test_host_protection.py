@@ -1,7 +1,5 @@
 """No endpoint reaches the IP stack of its host, and the product says so if one could."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

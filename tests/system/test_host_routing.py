@@ -1,7 +1,5 @@
 """A router with `through_host` lives beside the host's routes, routing rules and saved firewall."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

@@ -1,7 +1,5 @@
 """A LAN does not reach the host through a NIC that the host does not use, and no host is locked out."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

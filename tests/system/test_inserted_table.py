@@ -1,7 +1,5 @@
 """An app of another package inserts a table into the pipeline of a real switch."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

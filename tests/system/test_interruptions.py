@@ -1,7 +1,5 @@
 """A plan announces exactly the open connections that its change cuts."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

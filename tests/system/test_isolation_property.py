@@ -1,7 +1,5 @@
 """On one host, no packet arrives that a randomly generated topology forbids, whatever a station sends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The machines on a LAN keep their addresses, and are found again when they move to another uplink."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

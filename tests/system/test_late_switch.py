@@ -1,7 +1,5 @@
 """The daemon's service starts before Open vSwitch's, as on a machine whose units are in no order."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

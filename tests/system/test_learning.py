@@ -1,7 +1,5 @@
 """Endpoints nobody declared, behind a Linux bridge and behind an uplink: learned by the switch itself."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

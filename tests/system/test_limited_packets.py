@@ -1,7 +1,5 @@
 """Limits with real packets, of the documents' example: rates, packets, marks and floods, as they arrive."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

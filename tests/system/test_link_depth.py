@@ -1,7 +1,5 @@
 """Real packets cross exactly as many patch links in a row as validation allows."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

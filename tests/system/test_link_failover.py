@@ -1,7 +1,5 @@
 """Traffic avoids a link between bridges that has failed or is held down, and every report says so."""
 
-from __future__ import annotations
-
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """`trace --live`: real packets that are dropped, each with the rule and the line that decided."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """Connect to a port forward from many addresses and ports, and see which targets get the connections."""
 
-from __future__ import annotations
-
 import socket
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The log of ACLs with real packets: what makes a line, what does not, and how many there are."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A loop on the LAN behind an uplink, of a Linux bridge with two ports joined by a cable."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """In a sandbox, what a user changes by hand stays until the next apply, and `status` and `trace` say so."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A script gives the same network and changes the same files under Mininet and through the import."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 

@@ -1,7 +1,5 @@
 """An imported Mininet script carries packets. tests/vm/test_tutorials.py runs one with a controller."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

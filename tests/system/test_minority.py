@@ -1,7 +1,5 @@
 """A host whose database has lost the majority of its cluster: its networks are kept, changes refused."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal

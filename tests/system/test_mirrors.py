@@ -1,7 +1,5 @@
 """Mirrors on one host copy real packets, survive restarts, and appear in the reports."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

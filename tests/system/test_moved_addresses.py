@@ -3,8 +3,6 @@
 Left alone, they would send to the former MAC until it ages, some 40 s.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

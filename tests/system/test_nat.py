@@ -1,7 +1,5 @@
 """Address translation with real packets: the example, with a site's router and a network behind it."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

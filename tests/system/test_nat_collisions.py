@@ -1,7 +1,5 @@
 """The userspace datapath drops a packet that collides with another connection, but its NAT is not full."""
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

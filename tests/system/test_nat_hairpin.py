@@ -1,7 +1,5 @@
 """A denial that names an endpoint holds when NAT hides that endpoint, checked with real packets."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections import Counter

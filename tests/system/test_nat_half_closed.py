@@ -1,7 +1,5 @@
 """NAT remembers a TCP connection that one side has closed for equally long on both datapaths."""
 
-from __future__ import annotations
-
 import re
 import socket
 

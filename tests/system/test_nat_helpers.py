@@ -1,7 +1,5 @@
 """A new host leaves the FTP and TFTP helpers off where they have an advisory, and an upgraded one warns."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

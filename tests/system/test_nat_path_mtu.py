@@ -1,7 +1,5 @@
 """Send packets through NAT that are too large for the inside network, and check what the sender learns."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Send FTP, TFTP, fragments and ICMP errors through NAT, and compare the results with trace and verify."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import permutations
 from pathlib import Path

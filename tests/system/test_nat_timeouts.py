@@ -1,7 +1,5 @@
 """An idle UDP connection through NAT outlasts the datapath's default timeout of 30 seconds."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

@@ -1,7 +1,5 @@
 """A floating IP and a port forward follow the holder of a virtual IP."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`plan` and `trace` agree with real packets about the protocols whose ports NAT does not see."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

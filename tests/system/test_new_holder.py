@@ -1,7 +1,5 @@
 """The next holder of a name inherits nothing, although its flows are identical to those of the last one."""
 
-from __future__ import annotations
-
 import re
 import select
 import shutil

@@ -1,7 +1,5 @@
 """Two holders of the same number share no state, whether they have it at once or one after the other."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A NAT router announces its addresses, and reaches the systems on its outside LAN directly."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections import Counter

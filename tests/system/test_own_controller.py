@@ -1,7 +1,5 @@
 """Apps for Ryu control their own bridges, beside the tenants of the daemon."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

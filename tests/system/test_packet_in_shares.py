@@ -1,7 +1,5 @@
 """A tenant that floods the daemon with packet-ins takes no resets and no log lines from another tenant."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

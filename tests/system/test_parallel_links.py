@@ -1,7 +1,5 @@
 """Parallel links share the connections, carry a broadcast once, and take over from each other."""
 
-from __future__ import annotations
-
 import json
 import re
 import select

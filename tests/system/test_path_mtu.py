@@ -1,7 +1,5 @@
 """Packets too large for the next network: senders are told, learn the way's MTU, and then get through."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator

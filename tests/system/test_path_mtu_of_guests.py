@@ -3,8 +3,6 @@
 libvirt's test driver describes the VM, and the test writes its frames into the TAP device as QEMU would.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

@@ -1,7 +1,5 @@
 """Daemons that answer for each other, by their certificates: two hosts, and either is asked about both."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

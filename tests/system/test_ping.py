@@ -1,7 +1,5 @@
 """`vswitchctl ping` reports what real packets do, and says which ones it has not sent."""
 
-from __future__ import annotations
-
 import json
 import time
 from concurrent.futures import ThreadPoolExecutor

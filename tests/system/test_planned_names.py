@@ -1,7 +1,5 @@
 """A topology never takes a device or a namespace of another one, even if both are already stored."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

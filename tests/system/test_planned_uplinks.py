@@ -1,7 +1,5 @@
 """A plan tells the truth about an uplink's NIC that is missing, or that has another name too."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

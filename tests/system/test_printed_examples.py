@@ -1,7 +1,5 @@
 """The documents' ```console blocks, run as they stand: what they show is what is printed."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """Who may send a probe, through which interface, and what remains if the daemon dies meanwhile."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -1,7 +1,5 @@
 """`trace --send` tells the faults of a guest apart, and leaves no harm behind."""
 
-from __future__ import annotations
-
 import select
 import time
 from concurrent.futures import ThreadPoolExecutor

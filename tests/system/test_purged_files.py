@@ -1,7 +1,5 @@
 """The stored files of a feature are deleted together with the topologies, and never before them."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`scripts/quickstart` as a person runs it: twice, and then everything away again."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

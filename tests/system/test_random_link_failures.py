@@ -1,7 +1,5 @@
 """Random links of random graphs fail, and real packets arrive exactly where networkx finds a path."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections import Counter

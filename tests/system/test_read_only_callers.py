@@ -1,7 +1,5 @@
 """A viewer cannot make the daemon connect anywhere, and a tenant reads no names of other tenants."""
 
-from __future__ import annotations
-
 import json
 import re
 import select

@@ -1,7 +1,5 @@
 """An app of another package has a flow that the switch does not take: said before anything is made."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rules that reject, with real packets: who is told what, on one bridge and across two."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

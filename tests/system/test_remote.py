@@ -1,7 +1,5 @@
 """What the documents say about other machines, as typed, with a real daemon behind it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`vswitchctl restart`: another daemon, the same networks, and commands that follow go on."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

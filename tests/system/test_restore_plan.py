@@ -1,7 +1,5 @@
 """Before `db restore` asks, it says what the backup does to traffic, or that this is unknown."""
 
-from __future__ import annotations
-
 import json
 import socket
 from contextlib import ExitStack

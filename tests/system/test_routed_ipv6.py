@@ -1,7 +1,5 @@
 """IPv6 is routed beside IPv4 NAT on an ordinary uplink, and next hops may be outside the subnet."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.commands import run

@@ -1,7 +1,5 @@
 """A router reaches the machines of its networks that the file does not declare, and believes no liar."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

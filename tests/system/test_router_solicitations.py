@@ -1,7 +1,5 @@
 """The DHCP service replies to router solicitations, and withholds them only in a routed IPv6 network."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

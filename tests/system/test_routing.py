@@ -1,7 +1,5 @@
 """Routing with real packets: three networks, with a site's router behind an uplink."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Users without any privilege run labs with `vswitchctl sandbox` and with the Python client."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

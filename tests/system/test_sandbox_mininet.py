@@ -1,7 +1,5 @@
 """Users without any privilege run Debian's Mininet and the commands of a handout in their sandboxes."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ A real switch answers, with ACLs, a router and connections. What changes somethi
 tests/unit/api/test_schema_writes.py, over a service in memory.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

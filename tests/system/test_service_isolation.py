@@ -1,7 +1,5 @@
 """An endpoint cannot use the DHCP and DNS service to reach or to harm another endpoint."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The tests' daemons run under the limits of the systemd unit, and the limits allow what the daemon needs."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

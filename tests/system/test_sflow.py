@@ -1,7 +1,5 @@
 """The key `sflow`, tested with a real collector."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A short file on a real switch: packets pass, and the commands cite the lines that the user wrote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.daemon.stack import Stack

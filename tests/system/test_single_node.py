@@ -1,7 +1,5 @@
 """One node at a time, with an address that is chosen: by commands, and by the guide's examples."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

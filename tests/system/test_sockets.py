@@ -1,7 +1,5 @@
 """Whoever reaches a socket of ours commands the networks of this host: other local users reach none."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Port security, and answers to ARP and neighbour discovery, on real Open vSwitch with real frames."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shlex

@@ -4,8 +4,6 @@ The namespace `guest` stands in for the VM `vm1` of the same network. It keeps i
 own, which the daemon does not update.
 """
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

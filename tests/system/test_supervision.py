@@ -1,7 +1,5 @@
 """What `vswitchctl up` started comes back by itself when it dies, and networks with it."""
 
-from __future__ import annotations
-
 import json
 import re
 

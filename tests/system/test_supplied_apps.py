@@ -1,7 +1,5 @@
 """The modules that `app run` supplies under `ryu.app` program and describe real bridges."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """MACs, connections, meters and queues of a real switch, held against Open vSwitch's own tools."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Refuse a topology that would take an address of the host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

@@ -1,7 +1,5 @@
 """No reply to a tenant contains a name, a MAC address or an IP address that only another tenant has."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from random import Random

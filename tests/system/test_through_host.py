@@ -1,7 +1,5 @@
 """Routers with `through_host` on a rented server, checked with real packets."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import socket

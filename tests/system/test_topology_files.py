@@ -1,7 +1,5 @@
 """The text of an applied file is stored with its generation."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

@@ -1,7 +1,5 @@
 """Traces agree with real packets: every pair of the examples, ACLs, connections under way, and lies."""
 
-from __future__ import annotations
-
 import re
 from itertools import permutations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A trace follows a reply from one router through the exit host to a sender behind another router."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.daemon.stack import Stack

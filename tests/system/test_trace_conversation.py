@@ -1,7 +1,5 @@
 """A trace follows every packet that a connection needs, and claims no more than it has followed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Traces of packets that no end sends: from outside by an uplink, and of connections under way."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Traces and plans follow a connection that an exit host passes to a router."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from pathlib import Path

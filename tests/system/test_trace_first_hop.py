@@ -1,7 +1,5 @@
 """A trace sends a packet and its reply where the routes of the namespaces send real ones."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A trace that begins or ends at an undeclared machine agrees with real packets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

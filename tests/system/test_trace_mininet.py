@@ -1,7 +1,5 @@
 """`trace` and `flows` explain a lab that Debian's Mininet has built, and agree with its real packets."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A trace agrees with real pings, or says that it cannot know, after a user has changed a namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

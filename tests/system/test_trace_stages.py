@@ -1,7 +1,5 @@
 """The stages that `trace` prints by default describe what a real switch does with the packet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A trace finds the right entrance and reason on a host with a NAT router and a `through_host` router."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`GET /traffic` lists real connections and real drops with their rules, although no rule has `log`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.daemon.stack import Stack

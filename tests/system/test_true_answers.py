@@ -4,8 +4,6 @@ With `--soak`, the test makes 300 changes. `--soak-seeds` chooses the topologies
 number of changes of each. Add `-s` to see the counts of each seed.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemon.stack import destroy_all

@@ -3,8 +3,6 @@
 `--soak-seeds` chooses the histories, and `--soak-steps` their length. Add `-s` to see the counts.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemon.stack import destroy_all

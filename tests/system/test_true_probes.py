@@ -3,8 +3,6 @@
 With `--soak`, the test sends 1,000 probes. Add `-s` to see the counts of each seed.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import socket

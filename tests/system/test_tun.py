@@ -1,7 +1,5 @@
 """A TUN device as a node: a program answers packets through it, and it is kept as declared."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`verify` and `trace` follow exit hosts, longest matches and port ranges, or say undecided."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

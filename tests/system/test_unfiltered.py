@@ -1,7 +1,5 @@
 """What a machine needs to run passes the strictest ACLs: its lease, its groups, its boot file, its VRRP."""
 
-from __future__ import annotations
-
 import itertools
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """While flows that the file does not explain connect two tenants, no command calls them isolated."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No command calls traffic blocked, or a topology verified, if it cannot know."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path

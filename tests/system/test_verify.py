@@ -1,7 +1,5 @@
 """verify on a real switch: all kinds of rules against traces and packets, flows broken by hand, a leak."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

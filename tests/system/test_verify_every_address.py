@@ -3,8 +3,6 @@
 Each new policy is applied while the connections of the previous one are open, and must decide about them too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select

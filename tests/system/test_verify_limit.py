@@ -1,7 +1,5 @@
 """The limit of `verify` bounds its work in a mesh, and the work ends when the client leaves."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`verify` follows replies through NAT if the topology declares an endpoint in the outside network."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

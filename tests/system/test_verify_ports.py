@@ -1,7 +1,5 @@
 """One trace stands for the ports that the switch does not read, and for no other."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

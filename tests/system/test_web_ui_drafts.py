@@ -1,7 +1,5 @@
 """Typed text survives whatever happens to the page, and each failure of a change is shown."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

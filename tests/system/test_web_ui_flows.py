@@ -1,7 +1,5 @@
 """The web UI shows the flows and the load of real bridges, also of those that a controller runs."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each form of the web UI changes the real network, and only the lines of the file that it concerns."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

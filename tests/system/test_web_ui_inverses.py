@@ -1,7 +1,5 @@
 """Objects that the forms have added can be deleted in any order, and leave the file as it was."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 from typing import NamedTuple

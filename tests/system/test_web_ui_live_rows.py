@@ -1,7 +1,5 @@
 """Each live row of a forwarded connection leads to the path that its packets took."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

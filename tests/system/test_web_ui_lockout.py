@@ -1,7 +1,5 @@
 """A change that cuts the browser's own connection is rolled back, and the web UI then says so."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The web UI gives correct answers on a site that has a second operator or a second topology."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """What the wire brings: errors, fragments, tags, large and small frames, and tenants that are the same."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import socket

@@ -1,7 +1,5 @@
 """/etc/vswitchctl/vswitchctl.conf, as people type it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

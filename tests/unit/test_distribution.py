@@ -1,7 +1,5 @@
 """Remedies and system calls suit hosts other than Debian."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

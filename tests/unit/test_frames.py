@@ -1,7 +1,5 @@
 """os-ken builds valid frames, and a truncated packet never makes a packet-in handler raise."""
 
-from __future__ import annotations
-
 from tests.support.traffic.packets import checksum
 from vswitchctl import frames
 from vswitchctl.pipeline.app import load_apps

@@ -1,6 +1,4 @@
-"""No product files import each other in a cycle, not even inside functions or only for type checking."""
-
-from __future__ import annotations
+"""No product files import each other in a cycle, not even inside functions or lazily."""
 
 import ast
 from collections.abc import Iterator, Mapping
@@ -41,8 +39,6 @@ def test_the_product_has_no_import_cycle() -> None:
     assert not cycles, "\n".join(", ".join(cycle) for cycle in cycles)
 
 
-@pytest.mark.parametrize(
-    "source", ["import p.a", "def f():\n from p import a", "if TYPE_CHECKING:\n from p.a import A"]
-)
+@pytest.mark.parametrize("source", ["import p.a", "def f():\n from p import a", "lazy from p.a import A"])
 def test_each_kind_of_import_can_close_a_cycle(source: str) -> None:
     assert find_cycles({"p.a": "import p.b", "p.b": source}) == [["p.a", "p.b"]]

@@ -1,7 +1,5 @@
 """The seeds of the isolation property test cover the monitoring features, and the oracle detects leaks."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """No path in the settings depends on the directory in which a later command runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings: defaults that follow each other, the environment, and directories that keep others out."""
 
-from __future__ import annotations
-
 import os
 import socket
 import stat

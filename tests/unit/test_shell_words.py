@@ -1,7 +1,5 @@
 """A command that a message suggests can be pasted into a shell, whatever the names in it are."""
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

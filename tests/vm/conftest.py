@@ -1,7 +1,5 @@
 """Fixtures on a real libvirtd with real guests. A missing program fails the test that needs it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`adopt` moves running VMs and `destroy` gives them back, while libvirt serves them as before."""
 
-from __future__ import annotations
-
 import re
 import sys
 from itertools import pairwise

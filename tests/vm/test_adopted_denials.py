@@ -1,7 +1,5 @@
 """A new denial blocks the open connections of an adopted endpoint through a port forward."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack
 

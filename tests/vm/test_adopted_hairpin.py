@@ -1,7 +1,5 @@
 """Adopted VMs reach each other at the host's address, unless a rule denies it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """`import libvirt --plug` moves running VMs off Linux bridges, and their connections stay open."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

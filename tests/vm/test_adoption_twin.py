@@ -1,7 +1,5 @@
 """An adopted network behaves like an untouched twin on a second host, so libvirt itself is the reference."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

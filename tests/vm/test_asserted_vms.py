@@ -1,7 +1,5 @@
 """Assertions that were decided without any VM are true for the real VMs that join afterwards."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from itertools import permutations
 from pathlib import Path

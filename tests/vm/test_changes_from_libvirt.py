@@ -1,7 +1,5 @@
 """A change that comes from libvirt has the consequences that it would have after an `apply`."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

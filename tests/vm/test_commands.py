@@ -1,7 +1,5 @@
 """`vswitchctl vm` and `vswitchctl import libvirt`, on what really runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic

@@ -1,7 +1,5 @@
 """A guest that knows nothing of its network gets all of it by DHCP, and is filtered by its ACL."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic

@@ -1,7 +1,5 @@
 """A joined VM that has its address from elsewhere is routed, healthy, and traced with that address."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

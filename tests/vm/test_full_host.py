@@ -1,7 +1,5 @@
 """One more VM causes as many requests to libvirt and Open vSwitch on a full host as on an empty one."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial, reduce
 from operator import and_

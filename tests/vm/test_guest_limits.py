@@ -1,7 +1,5 @@
 """Guests under limits, with real traffic: what arrives, counted where it arrives, of the documents' rates."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A VM harms no other tenant by its MAC address, or by the name of its TAP."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.daemon.external_app import restart_with_faulty_app

@@ -1,7 +1,5 @@
 """A real VM does not reach the IP stack of its host, whichever way its NIC is connected."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 

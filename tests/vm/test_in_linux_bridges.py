@@ -1,7 +1,5 @@
 """A guest's port of a Linux bridge: it meets nothing there while it is plugged, and is as before after."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """init, apply of the unedited file and virt-install give a VM that has an address and reaches the outside."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from ipaddress import ip_interface, ip_network

@@ -1,7 +1,5 @@
 """NICs that join a network by its name in libvirt, without an edit of the topology file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

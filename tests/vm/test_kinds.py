@@ -1,7 +1,5 @@
 """Every kind of NIC: on Open vSwitch by libvirt, of a network, plugged in later, and without a TAP."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

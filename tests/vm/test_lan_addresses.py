@@ -1,7 +1,5 @@
 """A VM that joins a routed LAN does not get the address of a machine that the router knows."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

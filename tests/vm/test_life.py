@@ -1,7 +1,5 @@
 """What a guest goes through, many at once, and who dies meanwhile. Nothing is left of any of it."""
 
-from __future__ import annotations
-
 import subprocess
 
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic

@@ -1,7 +1,5 @@
 """ACL peers, NAT and `allowed` for VMs that join by a network's name, checked with real packets."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

@@ -1,7 +1,5 @@
 """plan, verify and trace on a host where the file names a VM as NETWORK/DOMAIN. The VMs do not boot."""
 
-from __future__ import annotations
-
 from tests.support.samples.named_vms import NAMED, edited_text
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until

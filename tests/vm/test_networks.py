@@ -1,7 +1,5 @@
 """NICs of libvirt's own networks: NAT on virbr0, and Open vSwitch with port groups. Taken, and given back."""
 
-from __future__ import annotations
-
 from tests.support import documents
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, OPEN_VSWITCH, TOPOLOGY, A, start_network

@@ -1,7 +1,5 @@
 """A VM on a bridge that belongs to a user's controller."""
 
-from __future__ import annotations
-
 from tests.support.scenarios.ryu_apps import HUB, controller
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import TOPOLOGY, A

@@ -1,7 +1,5 @@
 """Guests of a real libvirtd on the bridges that the topology names, whatever came first."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 

@@ -1,7 +1,5 @@
 """Probes between real guests, which run no agent: joined by name, on a trunk, and adopted."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

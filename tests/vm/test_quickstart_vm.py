@@ -1,7 +1,5 @@
 """`scripts/quickstart --vm` as a person runs it: twice, and then everything away again."""
 
-from __future__ import annotations
-
 import ctypes
 import re
 import shutil

@@ -4,8 +4,6 @@ A command must succeed, unless its remark says "The exit code is N." A text bloc
 is their output. The lines of the text block must be printed in that order, and "..." stands for omitted text.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

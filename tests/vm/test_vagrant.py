@@ -1,7 +1,5 @@
 """vagrant-libvirt creates, restarts and deletes a VM and its network while that network is adopted."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.vms.adoption import connect_to_lan, fetch, install_hooks

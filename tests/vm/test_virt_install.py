@@ -1,7 +1,5 @@
 """A machine that virt-install makes, as README.md says: its address, its name, and TCP and UDP."""
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

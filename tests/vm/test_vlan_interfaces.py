@@ -1,7 +1,5 @@
 """A firewall guest with 50 VLANs on one NIC: each has its network, its ACL and its own addresses."""
 
-from __future__ import annotations
-
 import re
 from concurrent.futures import ThreadPoolExecutor
 

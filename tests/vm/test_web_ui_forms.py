@@ -1,7 +1,5 @@
 """The forms of the web UI change the network of a real VM that has joined its network by name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

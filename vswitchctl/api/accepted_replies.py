@@ -1,7 +1,5 @@
 """Set the accepted warnings of a reply apart from the others."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.acceptances import Acceptances, WarningKey, accepted_reason
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.vms import NicView, VmView

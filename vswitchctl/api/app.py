@@ -1,7 +1,5 @@
 """Assemble the routes and the middleware of the REST API into one ASGI application."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from anyio import CapacityLimiter

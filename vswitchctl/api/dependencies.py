@@ -3,10 +3,8 @@
 Declare non-blocking dependencies with `async def`. FastAPI would otherwise use a worker thread for each call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import anyio.to_thread
 from anyio import CapacityLimiter
@@ -32,8 +30,6 @@ FOR_TENANTS = "__vswitchctl_for_tenants__"
 
 A route with this attribute must return only the objects of the caller's tenant.
 """
-
-T = TypeVar("T")
 
 
 def caller_of(request: Request) -> Caller:
@@ -106,7 +102,7 @@ async def _get_thread_limiter(request: Request) -> CapacityLimiter:
 WaitingDep = Annotated[CapacityLimiter, Depends(_get_thread_limiter)]
 
 
-async def in_thread(limiter: CapacityLimiter, call: Callable[[], T]) -> T:
+async def in_thread[T](limiter: CapacityLimiter, call: Callable[[], T]) -> T:
     """Run a blocking function in a worker thread, and return its result.
 
     If the request is cancelled, this coroutine stops waiting. The thread continues until the function returns

@@ -3,15 +3,13 @@
 Only one host is queried if the request has `?host=NAME` or comes from another daemon.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Final, Generic, Protocol, TypeVar
+from typing import Annotated, Final, Protocol
 
 import httpx
 from fastapi import Depends, Request
@@ -54,8 +52,6 @@ PEER_REPLY_TIMEOUT: Final = scaled(30.0)
 If the request has a parameter such as `wait`, the value of that parameter is added to the timeout.
 """
 
-V = TypeVar("V", bound=View)
-T = TypeVar("T")
 
 Missing = dict[str, VswitchctlError]
 """The reason for each host whose data a reply lacks."""
@@ -170,7 +166,7 @@ EverywhereDep = Annotated[bool, Depends(_covers_all_hosts)]
 """A FastAPI dependency that tells a route whether the request is for all hosts."""
 
 
-class Elsewhere(Generic[V]):
+class Elsewhere[V: View]:
     """Collects a list from the other hosts, and merges it with the local list.
 
     The constructor starts the remote requests, so they run while `with_own` reads the local items.
@@ -211,14 +207,14 @@ class Elsewhere(Generic[V]):
         return views, missing
 
 
-def located(views: Sequence[V], host: str) -> Sequence[V]:
+def located[V: View](views: Sequence[V], host: str) -> Sequence[V]:
     """Add the host's name to each list item. Items that are not host-specific stay unchanged."""
     if not host or not views or not isinstance(views[0], OnHost):
         return views
     return [view.model_copy(update={"host": host}) for view in views]
 
 
-def parsed(reply: Future[Reply], view: type[V]) -> list[V]:
+def parsed[V: View](reply: Future[Reply], view: type[V]) -> list[V]:
     """Wait for a host's reply, and parse each line into the model class `view`.
 
     Raise an error if the request failed or the reply has an incompatible format.
@@ -232,7 +228,7 @@ def parsed(reply: Future[Reply], view: type[V]) -> list[V]:
         ) from error
 
 
-def outcome(call: Callable[[], T]) -> T | VswitchctlError:
+def outcome[T](call: Callable[[], T]) -> T | VswitchctlError:
     """Call a function, and return either its result or the VswitchctlError that it raised."""
     try:
         return call()
@@ -240,7 +236,7 @@ def outcome(call: Callable[[], T]) -> T | VswitchctlError:
         return error
 
 
-def settled(parts: Mapping[str, T | VswitchctlError], local_host: str) -> tuple[dict[str, T], Missing]:
+def settled[T](parts: Mapping[str, T | VswitchctlError], local_host: str) -> tuple[dict[str, T], Missing]:
     """Split the hosts' results into replies and errors, both keyed by host name.
 
     Raise an error if all hosts fail, or if the local host rejects the request. Ignore NotFound from
@@ -267,7 +263,7 @@ def settled(parts: Mapping[str, T | VswitchctlError], local_host: str) -> tuple[
     return replies, failures
 
 
-def summed(views: list[V]) -> list[V]:
+def summed[V: View](views: list[V]) -> list[V]:
     """Add up the counters that the hosts report for each object. The totals have no host name."""
     if not views or not isinstance(views[0], Counted):
         return views

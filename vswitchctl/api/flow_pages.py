@@ -3,15 +3,13 @@
 The list is either paginated host by host, or merged by a sort key such as the packet count.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from fastapi import Request
 
@@ -35,7 +33,6 @@ SORT_KEYS: dict[FlowSort, Callable[[FlowView], float]] = {
 FLOW_READING_ITEMS = MAX_ITEMS // 8
 """A reading of flows stays encoded and uncounted, so it counts as this many items."""
 
-Source = TypeVar("Source")
 
 LocalFlowReader = Callable[[FlowQuery], Iterator[FlowView]]
 
@@ -83,7 +80,7 @@ def merged(streams: Sequence[Iterator[FlowView]], sort: FlowSort) -> Iterator[Fl
     return chain.from_iterable(streams) if rank is None else heapq.merge(*streams, key=rank)
 
 
-def fill_page(
+def fill_page[Source](
     sources: Iterable[Source],
     first_parts: Mapping[Source, Flows],
     read: Callable[[Source, int], Flows],

@@ -3,8 +3,6 @@
 A host knows only its own bridges and ports, so a misspelt name shows only if all hosts refuse its query.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Find the ACL rules that a port forward lacks, and those that exist only for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The `Host` class, which collects the services of the daemon for use by the API routes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 

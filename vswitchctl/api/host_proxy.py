@@ -3,8 +3,6 @@
 The host name `.` always means the host that receives the request.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator
 from contextlib import suppress

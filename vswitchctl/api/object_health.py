@@ -1,7 +1,5 @@
 """Collect the reports of all hosts, and judge the health of each object that the caller may see."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial

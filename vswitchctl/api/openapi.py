@@ -1,7 +1,5 @@
 """Add tags, error statuses, security, idempotency keys and examples to the OpenAPI document."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, Final
@@ -14,6 +12,7 @@ from vswitchctl.api.roles import Calls
 from vswitchctl.model.views.api_requests import READ_ONLY_POST_SUFFIXES
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE
 from vswitchctl.model.views.tokens import Role
+lazy from vswitchctl.api.examples import EXAMPLES
 
 TAGS: Final = {
     "map": "The network map, which shows all topologies together.",
@@ -112,8 +111,6 @@ REFUSALS: Final = {
 def describe(document: dict[str, Any], calls: Calls) -> None:
     """Add error replies, shared parameters, roles and examples to FastAPI's OpenAPI document."""
     # Import the OpenAPI examples on demand, because they load all data models and are rarely needed.
-    from vswitchctl.api.examples import EXAMPLES
-
     responses = document["components"].setdefault("responses", {})
     for status, text in ERROR_DESCRIPTIONS.items():
         responses[_response_name(status)] = {

@@ -3,8 +3,6 @@
 If possible, a request contains only the changes instead of the complete topology document.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, replace

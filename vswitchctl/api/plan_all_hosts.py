@@ -1,7 +1,5 @@
 """Preview a topology change: ask each host what it would change, and merge the replies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Warn in a plan about the API tokens that are revoked when their tenant is deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from vswitchctl.intent.tokens.commands import covering_scopes

@@ -1,7 +1,5 @@
 """Keep a list between the requests for its pages, so that it is read only once."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

@@ -7,11 +7,9 @@ Tenants must see only their own data, so lists are filtered automatically. To al
 route, filter its reply with a `TenantDep` or `InventoryDep` parameter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from fastapi.routing import iter_route_contexts
 from starlette.routing import BaseRoute, compile_path
@@ -21,8 +19,6 @@ from vswitchctl.model.views.tokens import Role
 
 READ_METHODS = frozenset({"GET", "HEAD"})
 _ACCESS_ATTRIBUTE = "__vswitchctl_access__"
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +44,7 @@ class Access:
         return self.role or (Role.VIEWER if method in READ_METHODS else Role.OPERATOR)
 
 
-def access(
+def access[F: Callable[..., Any]](
     role: Role | None = None,
     *,
     tenants: bool = False,

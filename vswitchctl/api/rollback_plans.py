@@ -1,7 +1,5 @@
 """Find what the automatic rollback of an unconfirmed change would interrupt now."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial

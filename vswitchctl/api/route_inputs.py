@@ -1,7 +1,5 @@
 """Know the query parameters and the body fields of each route, and suggest a remedy for any other name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

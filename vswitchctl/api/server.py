@@ -4,8 +4,6 @@ The Unix socket is created with mode 0600, and admits only root and the daemon's
 always use TLS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -160,7 +158,7 @@ class _Uvicorn(uvicorn.Server):
         await super().shutdown(sockets=[])
 
     @contextlib.contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
+    def capture_signals(self) -> Generator[None]:
         # Disable uvicorn's signal handling, which would raise each signal again after the shutdown.
         yield
 

@@ -3,8 +3,6 @@
 They come from `doctor`, and from a plan that applies each stored topology again.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import replace

@@ -1,13 +1,11 @@
 """Collect the status of the site, for `vswitchctl status` and for the daemon's own monitor of problems."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.fan_out import Peers, located, parsed
@@ -46,8 +44,6 @@ DOCTOR_TIMEOUT: Final = scaled(30.0)
 
 PROMPT_REPLY_TIMEOUT: Final = scaled(0.5)
 """If a neighbour needs longer to describe itself, it is also asked for the health of its daemon."""
-
-V = TypeVar("V", bound=View)
 
 
 @dataclass(frozen=True, slots=True)
@@ -325,7 +321,7 @@ def _query_peers(
     return peers.ask_all(PeerRequest(f"{PREFIX}{path}", seconds=timeout), hosts)
 
 
-def parse_successful_replies(replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
+def parse_successful_replies[V: View](replies: Mapping[str, Future[Reply]], view: type[V]) -> Iterator[V]:
     """Yield the objects in the API replies of remote hosts.
 
     Skip failed requests, because the health check already reports unreachable hosts.

@@ -1,9 +1,7 @@
 """Declare which fields of its own objects a tenant may read. A field that is not listed keeps its default."""
 
-from __future__ import annotations
-
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from vswitchctl.model.views import (
     acls,
@@ -19,8 +17,6 @@ from vswitchctl.model.views import (
     warnings,
 )
 from vswitchctl.model.views.common import OnHost, View
-
-V = TypeVar("V", bound=View)
 
 VISIBLE: Final[dict[type, str]] = {
     OnHost: "host",
@@ -103,7 +99,7 @@ VISIBLE: Final[dict[type, str]] = {
 """A view also has the fields that are listed for its base classes."""
 
 
-def build_visible(view: V, /, **given: Any) -> V:
+def build_visible[V: View](view: V, /, **given: Any) -> V:
     """Build a view from the visible fields of `view`, and from the values that are given for the tenant."""
     values = {name: _build_value(getattr(view, name)) for name in _list_visible(type(view))}
     return type(view)(**(values | given))

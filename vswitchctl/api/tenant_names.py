@@ -1,7 +1,5 @@
 """Look up objects by name on behalf of a tenant, ignoring the objects of other tenants."""
 
-from __future__ import annotations
-
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.topology.queries.tenants import TenantPart
 from vswitchctl.topology.queries.vm_references import named_ends

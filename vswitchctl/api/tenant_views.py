@@ -3,11 +3,9 @@
 A host writes its sentences for the operator, so the other fields decide whether a tenant may read one.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
-from vswitchctl.api.tenant_fields import V, build_visible
+from vswitchctl.api.tenant_fields import build_visible
 from vswitchctl.model.document.nodes import HostPort, Vm
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.views.common import Status, View
@@ -35,7 +33,7 @@ _SHARED_FAULTS: Final = {
 }
 
 
-def build_own_view(view: V, owned: TenantPart) -> V | None:
+def build_own_view[V: View](view: V, owned: TenantPart) -> V | None:
     """Return the tenant's view, or None if the object is partly another tenant's."""
     if _is_partly_foreign(view, owned):
         return None

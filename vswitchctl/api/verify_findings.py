@@ -1,7 +1,5 @@
 """Sum up the result of a verification in sentences, for the last line of its progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.views.verify import AssertionView, IsolationView, VerifyFinding, VerifyView

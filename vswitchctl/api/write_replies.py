@@ -3,8 +3,6 @@
 The change runs in the background. The client chooses whether the reply waits for the change to finish.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Annotated, Any, Final

@@ -4,8 +4,6 @@ This module uses http.client, because httpx is slow to import. It ignores proxie
 API token is sent only to the daemon.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import struct
@@ -17,14 +15,11 @@ from functools import cached_property, partial
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
+lazy from collections.abc import Callable
 
 from vswitchctl.api_client.login import login_headers
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from vswitchctl.api_client.remote import Remote
+lazy from vswitchctl.api_client.remote import Remote
 
 IDLE_TIMEOUT: Final = 4.0
 """The number of seconds for which an idle TLS connection may be used for another request."""

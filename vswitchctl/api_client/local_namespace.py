@@ -1,7 +1,5 @@
 """Find the namespace in which a user wants to run a command. The daemon never runs that command."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from vswitchctl.api_client.client import Client

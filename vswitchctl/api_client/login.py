@@ -1,7 +1,5 @@
 """Send the user's login name to the local daemon, so that the history can show it."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Exponential backoff for long-running commands that reconnect after a restart of the daemon."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The connection settings for a remote daemon: its URL, the API token and the CA certificate."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 from http.client import HTTPS_PORT

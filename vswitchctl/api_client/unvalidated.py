@@ -1,7 +1,5 @@
 """Parse the daemon's replies without pydantic, because importing pydantic slows the CLI's start."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Set
 from typing import Any, Final

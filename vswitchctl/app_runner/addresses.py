@@ -3,8 +3,6 @@
 All other input goes to os-ken's own converter, so that its results and errors stay the same.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """Make the package `ryu` another name for `os_ken`, which is its maintained fork."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from importlib import import_module

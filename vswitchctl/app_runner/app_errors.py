@@ -1,7 +1,5 @@
 """Describe an error of an app in terms of the app's own files."""
 
-from __future__ import annotations
-
 import importlib
 import re
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """Meet the bridges that were applied before the apps have started."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Iterator
 

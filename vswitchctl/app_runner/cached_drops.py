@@ -6,8 +6,6 @@ connected. It checks its cache after every flow-mod (handle_flow_mod__ in ofprot
 send none before their first packet-in.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from os_ken.base.app_manager import lookup_service_brick

@@ -1,12 +1,9 @@
 """Run `vswitchctl app run` for the Python client, and ask it about its apps."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from vswitchctl.drivers.app_socket import ask_child
 from vswitchctl.drivers.child_process import Children
@@ -20,8 +17,6 @@ STARTED = "started"
 
 _POLL_INTERVAL = 0.05
 _REMEDY = "read its messages on standard error"
-
-T = TypeVar("T")
 
 
 class ChildApp:
@@ -81,7 +76,7 @@ class ChildApp:
             problem = f"is wrong about the links at {ports}" if ports else "is still busy"
             raise Unreachable(f"after {timeout:g} s, the app {problem}", _REMEDY)
 
-    def _ask(self, kind: type[T], subject: str) -> T:
+    def _ask[T](self, kind: type[T], subject: str) -> T:
         try:
             return ask_child(self._socket_name, kind, subject)
         except (OSError, ValueError) as error:

@@ -1,7 +1,5 @@
 """The connection of a bridge, as os-ken gets it."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from io import BytesIO

@@ -1,7 +1,5 @@
 """Delete the flows, groups and meters of each bridge when it first connects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from os_ken.base.app_manager import lookup_service_brick

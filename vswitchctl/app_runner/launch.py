@@ -1,7 +1,5 @@
 """The options of `vswitchctl app run`, and the start of the process that runs the apps."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ os-ken has a later change of Ryu (commit f2d72cc3), which deletes a link after 1
 no frame over it. It sends at most 20 frames a second, so a busy app or a lab with 200 ports loses its links.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Accept the OpenFlow connections of bridges on a Unix socket, on loopback or with TLS."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

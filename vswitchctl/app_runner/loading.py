@@ -1,7 +1,5 @@
 """Import the apps that the user names, and those that they require."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from importlib import import_module

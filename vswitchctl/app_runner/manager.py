@@ -1,7 +1,5 @@
 """Load the user's apps and serve their bridges, as `ryu-manager` did."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """Tell the Python client when the apps have started, and when each bridge has their first flows."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import Any

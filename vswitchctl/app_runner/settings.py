@@ -1,7 +1,5 @@
 """Give the options of ryu-manager and of the apps to oslo.config, where os-ken and the apps read them."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import redirect_stderr, suppress

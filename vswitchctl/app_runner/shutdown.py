@@ -1,7 +1,5 @@
 """End the apps in order on Ctrl-C, SIGTERM or SIGHUP, so that they lose nothing that they have recorded."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import io

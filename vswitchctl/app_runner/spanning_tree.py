@@ -1,7 +1,5 @@
 """Correct two faults of os-ken's `stplib`, which Ryu's library has too."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from os_ken.lib import stplib

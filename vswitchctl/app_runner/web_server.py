@@ -1,7 +1,5 @@
 """Serve the REST routes of the apps. They have no login, so only root and their own user may call them."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

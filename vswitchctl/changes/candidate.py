@@ -1,7 +1,5 @@
 """Compile the state that this host would have if a proposed topology were applied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

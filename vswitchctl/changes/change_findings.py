@@ -1,7 +1,5 @@
 """Report the findings of a change's validation, and place an error where the user can edit it."""
 
-from __future__ import annotations
-
 from vswitchctl.changes.requests import Merged
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.views.warnings import VALIDATION, WarningView

@@ -4,8 +4,6 @@ Each host writes its result to its own status row in the shared database. To rep
 topology, the host deletes that row.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import OrderedDict

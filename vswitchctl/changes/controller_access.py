@@ -1,7 +1,5 @@
 """Let only an administrator give a bridge to a controller, which can affect all tenants of its host."""
 
-from __future__ import annotations
-
 from vswitchctl.errors import Forbidden
 from vswitchctl.intent.topologies.prepared import Basis, Prepare, Prepared
 from vswitchctl.model.document.placement import placement

@@ -1,7 +1,5 @@
 """Build the plan for one host or remote switch by comparing its desired state with its observed state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.changes.vm_protection import lost_limit_warnings

@@ -1,7 +1,5 @@
 """Refuse to declare a joined VM by accident, with a node that was copied from the running topology."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.intent.topologies.prepared import Basis

@@ -4,8 +4,6 @@ An operation ends when the reconcile loop reports success or failure. It stays i
 such as an uplink, is missing. The event journal always lists an operation's changes before its end.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 import uuid

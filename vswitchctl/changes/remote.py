@@ -1,7 +1,5 @@
 """Plan changes to remote switches, and query each switch to check that it supports the changes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Measure the time until an automatic rollback, whatever happens to the clocks of the hosts."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Roll back changes from `apply --confirm` that were not confirmed in time, even after a daemon restart."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Collection, Sequence

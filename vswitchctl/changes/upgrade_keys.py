@@ -1,7 +1,5 @@
 """Decide which keys of an upgrade outlast a change, and say what the end of the others takes away."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest

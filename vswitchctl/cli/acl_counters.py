@@ -1,9 +1,7 @@
 """The `acls` command, which shows the ACL rules with their hit counters, or the ACL log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence, Set
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,11 +10,11 @@ from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_lines, print_table
 from vswitchctl.cli.common.topology_argument import applied_names, is_file, topology_name
 from vswitchctl.errors import NotFound, RetryableError, UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.api_client.reconnect import Reconnect
-    from vswitchctl.model.views.acls import AclLogLine, AclRuleView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.reconnect import Reconnect
+lazy from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
+lazy from vswitchctl.model.views.acls import AclLogLine, AclRuleView, LearnedAddressView
+lazy from vswitchctl.topology.similar_names import suggest_name
 
 COLUMNS = ("ACL", "RULE", "DIRECTION", "ACTION", "MATCH", "PACKETS", "BYTES", "DESCRIPTION", "SOURCE")
 
@@ -87,8 +85,6 @@ def acls(
 
 def _print_log(ctx: typer.Context, acls: Set[tuple[str, str]] | None, follow: bool, json: bool) -> None:
     """Print the log lines of `acls`, which are (topology, ACL) pairs, or of all ACLs if it is None."""
-    from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
-
     logs = HostLogs(ctx, lambda client: client.acl_log())
     found = logs.follow(_follow_log) if follow else logs.stored()
     selected = ((host, line) for host, line in found if acls is None or (line.topology, line.acl) in acls)
@@ -120,8 +116,6 @@ def _select_rules(client: Client, name: str | None) -> tuple[AclRuleView, ...]:
     # Accept `vswitchctl acls list`, unless an ACL or a topology has that name.
     if name == "list":
         return rules
-    from vswitchctl.topology.similar_names import suggest_name
-
     acl_names = {rule.acl for rule in rules} | {f"{rule.topology}/{rule.acl}" for rule in rules}
     raise NotFound(
         f"there is no ACL named '{name}'",
@@ -152,8 +146,6 @@ def print_rules(views: Sequence[AclRuleView], json: bool = False) -> None:
 
 
 def _print_learned_addresses(client: Client, name: str | None, json: bool) -> None:
-    from vswitchctl.model.views.acls import LearnedAddressView
-
     views = client.list("/acls/names", LearnedAddressView)
     if name is not None:
         selected = {(rule.topology, peer) for rule in _select_rules(client, name) for peer in rule.dns}

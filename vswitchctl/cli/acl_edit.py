@@ -1,11 +1,10 @@
 """The `acl` and `group` commands, which show, set or remove one ACL or group of an applied topology."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Literal
 
 import typer
+lazy import yaml
 
 from vswitchctl.cli.acl_add.command import add
 from vswitchctl.cli.apply import TIMEOUT, finish
@@ -19,6 +18,8 @@ from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.common.policy_plan import plan_current_policy, plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, announce_interruptions
+lazy from vswitchctl.model.state.intent import PolicyChange
+lazy from vswitchctl.topology.loading.policy_file import load_entry
 
 Section = Literal["acls", "groups"]
 
@@ -81,8 +82,6 @@ def show(
     output: OutOrFormatOption = None,
     json: JsonOption = False,
 ) -> None:
-    import yaml
-
     with context.client(ctx) as client:
         definition = client.policy(topology, _selected_section(ctx), name)
     with printed_to(output):
@@ -103,8 +102,6 @@ def put(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    from vswitchctl.topology.loading.policy_file import load_entry
-
     change = load_entry(file, _selected_section(ctx), name, print_findings)
     with context.client(ctx) as client:
         if dry_run:
@@ -124,8 +121,6 @@ def remove(
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
-    from vswitchctl.model.state.intent import PolicyChange
-
     change = PolicyChange(_selected_section(ctx), name, value=None)
     with context.client(ctx) as client:
         if dry_run:

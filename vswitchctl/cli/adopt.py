@@ -1,9 +1,7 @@
 """The `adopt` command, which moves the running VMs of a libvirt network or a Linux bridge to our switch."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +13,12 @@ from vswitchctl.cli.common.context import JsonOption, TimeoutOption, YesOption
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.cli.plan import VerboseOption
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.entity_id import Section
+lazy from vswitchctl.model.views.health import Health, HealthView
+lazy from vswitchctl.model.views.ping import PingPair, PingRequest
+lazy from vswitchctl.model.views.topology_file import StarterView
+lazy from vswitchctl.model.views.vms import VmView
 
 
 def adopt(
@@ -43,8 +44,6 @@ def adopt(
     The command writes a topology file, shows the plan, asks, applies it, and checks that each VM answers.
     libvirt keeps its DHCP, DNS and NAT, and 'destroy' gives the VMs back.
     """
-    from vswitchctl.model.views.topology_file import StarterView
-
     with context.client(ctx) as client:
         proposal = client.one("GET", "/vms:adoption", StarterView, name=name)
         file = output or Path(Path(proposal.file).name)
@@ -66,11 +65,6 @@ def adopt(
 
 def _check_vms(client: Client, topology: str, *, err: bool) -> bool:
     """Print what the probes of the VMs have found, and return whether none has a fault."""
-    from vswitchctl.model.entity_id import Section
-    from vswitchctl.model.views.health import Health, HealthView
-    from vswitchctl.model.views.ping import PingPair, PingRequest
-    from vswitchctl.model.views.vms import VmView
-
     nics = [nic for vm in client.list("/vms", VmView) for nic in vm.nics if nic.topology == topology]
     addressed = {Section.INTERFACES.name_of(nic.entity) for nic in nics if nic.addresses}
     reports = [

@@ -1,20 +1,19 @@
 """The `app` command, which runs OpenFlow apps that were written for Ryu."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import note_line
 from vswitchctl.errors import UserError, VswitchctlError
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.app_runner.launch import Options, become_manager, is_file_name, split_arguments
+lazy from vswitchctl.daemon.launch import running_settings
+lazy from vswitchctl.model.document.controllers import controller_address
 
 group = typer.Typer(help="Run your own OpenFlow controller.", no_args_is_help=True)
 
@@ -90,8 +89,6 @@ def run(
     The apps run on os-ken until you stop the command, and need neither root nor the daemon. You can also give
     the options that they register, and ryu-manager's options for logging, such as --log-file.
     """
-    from vswitchctl.app_runner.launch import Options, become_manager, split_arguments
-
     apps, settings = split_arguments(files)
     _check_apps(apps)
     if user_flags is not None and not user_flags.is_file():
@@ -115,9 +112,6 @@ def run(
 
 def _find_bridges(ctx: typer.Context) -> tuple[dict[str, str], str]:
     """Return the controller of each bridge on this host, and their database. Only root can ask for them."""
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.daemon.launch import running_settings
-
     if os.geteuid() != 0:
         return {}, ""
     try:
@@ -145,8 +139,6 @@ def _read_controllers(client: Client, host: str) -> dict[str, str]:
 
 
 def _check_apps(apps: list[str]) -> None:
-    from vswitchctl.app_runner.launch import is_file_name
-
     if not apps:
         raise UserError("no app is given", "name its Python file, or put its module before the options")
     for app in apps:
@@ -160,8 +152,6 @@ def _check_apps(apps: list[str]) -> None:
 
 def _check_address(listen: str | None, tls_files: tuple[str, ...]) -> str:
     """Return the normal form of the address for --listen, which is empty if the option is missing."""
-    from vswitchctl.model.document.controllers import controller_address
-
     try:
         address = "" if listen is None else controller_address(listen)
     except ValueError as error:

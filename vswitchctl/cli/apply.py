@@ -3,13 +3,13 @@
 Both commands show the plan, ask for confirmation, start the operation and wait for the operation to finish.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from pydantic_core import to_jsonable_python
+lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
 from vswitchctl.api_client.client import lost_progress
 from vswitchctl.cli.apply_faults import print_faults
@@ -32,11 +32,9 @@ from vswitchctl.cli.undone_text import needs_overwrite, print_undone
 from vswitchctl.errors import RetryableError, Unreachable, UserError
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.runtime.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.operations import OperationView
-    from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.operations import OperationView
+lazy from vswitchctl.model.views.plan import PlanView
 
 TIMEOUT = scaled(300.0)
 """The default timeout for a topology change, in seconds.
@@ -204,8 +202,6 @@ def _print_operation(operation: OperationView, plan: PlanView | None) -> None:
     if not interruptions:
         print_json(operation)
         return
-    from pydantic_core import to_jsonable_python
-
     print_json({**to_jsonable_python(operation), "interruptions": to_jsonable_python(interruptions)})
 
 
@@ -268,8 +264,6 @@ def _show_progress(events: Iterator[OperationView], operation: OperationView) ->
         for event in events:
             last = event
         return last
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
-
     terminal = console(err=True)
     columns = (
         TextColumn("{task.description}", markup=False),

@@ -1,17 +1,13 @@
 """Warn about network faults, such as an uplink that is down, after a successful `apply`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.cli.common.absence import find_expected_causes
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.diagnostics.health.root_causes import without_consequences
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.document.controllers import NO_CONTROLLER
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
 
 MAX_FAULTS: Final = 5
 

@@ -1,7 +1,5 @@
 """The `capture` command, which prints or saves the packets of an endpoint."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
@@ -11,9 +9,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from functools import partial
 from itertools import chain
 from select import POLLERR, poll
-from typing import IO, TYPE_CHECKING, Annotated, Final
+from typing import IO, Annotated, Final
 
 import typer
+lazy from pydantic import ValidationError
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
@@ -21,9 +20,9 @@ from vswitchctl.cli.common.output import binary_stdout, note_line, print_lines, 
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.capture import CaptureRequest, CaptureUpdate
+lazy from vswitchctl.api_client.client import quote_name
+lazy from vswitchctl.drivers.tcpdump.program import decoding
+lazy from vswitchctl.model.views.capture import CaptureRequest, CaptureStop, CaptureUpdate
 
 STDOUT: Final = "-"
 
@@ -68,9 +67,6 @@ def capture(
     The capture follows live migrations, and runs until you press Ctrl-C. The exit code is 1 if packets may be
     missing.
     """
-    from vswitchctl.api_client.client import quote_name
-    from vswitchctl.model.views.capture import CaptureUpdate
-
     if write == STDOUT and json:
         raise UserError("-w - and --json cannot both use standard output", "write to a file with -w FILE")
     if write == STDOUT and sys.stdout.isatty():
@@ -95,10 +91,6 @@ def capture(
 
 
 def _build_request(**options: object) -> CaptureRequest:
-    from pydantic import ValidationError
-
-    from vswitchctl.model.views.capture import CaptureRequest
-
     try:
         return CaptureRequest.model_validate(without_none(options))
     except ValidationError as error:
@@ -111,7 +103,6 @@ def _build_request(**options: object) -> CaptureRequest:
 @contextmanager
 def _stopping_on_signals(ctx: typer.Context, capture_id: str) -> Iterator[None]:
     """Let the first SIGINT or SIGTERM end the capture in an orderly way. A second signal ends the command."""
-    from vswitchctl.model.views.capture import CaptureStop
 
     def restore_handlers() -> None:
         for number, handler in previous_handlers.items():
@@ -135,8 +126,6 @@ def _open_output(write: str | None, json: bool) -> AbstractContextManager[IO[byt
     With --json and without --write, the destination is None, because the JSON records contain the data.
     A new file is private, because packets can contain secrets.
     """
-    from vswitchctl.drivers.tcpdump.program import decoding
-
     if write is None and json:
         return nullcontext()
     if write is None:

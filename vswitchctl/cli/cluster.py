@@ -1,11 +1,9 @@
 """The `cluster` commands, which create a cluster, and add and remove its hosts."""
 
-from __future__ import annotations
-
 import sys
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -24,10 +22,20 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.cli.maintenance import maintenance
 from vswitchctl.errors import NotFound, Unreachable, UserError, VswitchctlError
 from vswitchctl.runtime.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.hosts.membership.status import MembershipView
-    from vswitchctl.settings import Settings
+lazy from vswitchctl.api_client.client import quote_name
+lazy from vswitchctl.cli.token import parse_lifetime
+lazy from vswitchctl.cluster.daemons.ports import describe_ports, member_sockets
+lazy from vswitchctl.cluster.database.members import check_reachable
+lazy from vswitchctl.daemon import launch
+lazy from vswitchctl.drivers.host_firewall import describe_opening_ports
+lazy from vswitchctl.hosts.membership.address_change import AddressChange
+lazy from vswitchctl.hosts.membership.administration import Administration
+lazy from vswitchctl.hosts.membership.database_role import DatabaseRole, configured_location
+lazy from vswitchctl.hosts.membership.join_token import decode_token
+lazy from vswitchctl.hosts.membership.setup import SAVED_SETTINGS, create_cluster, join_cluster
+lazy from vswitchctl.hosts.membership.status import MembershipView, wait_for
+lazy from vswitchctl.model.document.ovsdb_addresses import member_address
+lazy from vswitchctl.settings import Settings
 
 SETTLE_TIMEOUT: Final = scaled(120.0)
 
@@ -63,12 +71,6 @@ def init(
     The host keeps its topologies, and its daemon is restarted. If you have set up a cluster with the 'pki'
     and 'db' commands, run this command on the host that has the CA keys. All members then receive the keys.
     """
-    from vswitchctl.cluster.daemons.ports import describe_ports, member_sockets
-    from vswitchctl.daemon import launch
-    from vswitchctl.drivers.host_firewall import describe_opening_ports
-    from vswitchctl.hosts.membership.database_role import DatabaseRole
-    from vswitchctl.hosts.membership.setup import create_cluster
-
     settings = create_cluster(_settings_for_restart(ctx), address)
     launch.restart(settings, lambda _: None)
     ports = [port for _, port in member_sockets(DatabaseRole(settings).location(), from_member=True)]
@@ -108,9 +110,6 @@ def invite(
     Run this command on a member. The token is valid once. A new invitation for the same name replaces the
     previous invitation.
     """
-    from vswitchctl.cli.token import parse_lifetime
-    from vswitchctl.hosts.membership.administration import Administration
-
     deadline = int(time.time()) + parse_lifetime(expires)
     token = Administration(context.local_settings(ctx)).invite(name, deadline, eligible=eligible).encode()
     expiry = datetime.fromtimestamp(deadline, UTC)
@@ -156,12 +155,6 @@ def join(
     The host takes the name in the token, and its daemon is restarted. The host's private keys are created on
     this host and never leave it.
     """
-    from vswitchctl.cluster.database.members import check_reachable
-    from vswitchctl.daemon import launch
-    from vswitchctl.hosts.membership.join_token import decode_token
-    from vswitchctl.hosts.membership.setup import join_cluster
-    from vswitchctl.model.document.ovsdb_addresses import member_address
-
     previous = _settings_for_restart(ctx)
     invitation = decode_token(sys.stdin.readline() if token == "-" else token)  # noqa: S105 (not a secret)
     settings = join_cluster(
@@ -211,9 +204,6 @@ def set_address(
     with its unchanged address, and give the member's new address with --member. A join token contains the
     members' addresses, so invite a waiting host again if all of them have changed.
     """
-    from vswitchctl.daemon import launch
-    from vswitchctl.hosts.membership.address_change import AddressChange
-
     old_settings = _settings_for_restart(ctx)
     change = AddressChange(old_settings, address, _parse_members(members or []))
     # A daemon that was stopped is always started again. After an error, it keeps the old settings.
@@ -246,9 +236,6 @@ def set_address(
 
 def _settings_for_restart(ctx: typer.Context) -> Settings:
     """Return the settings for a command that restarts the daemon. Raise UserError if it could not do so."""
-    from vswitchctl.daemon import launch
-    from vswitchctl.hosts.membership.setup import SAVED_SETTINGS
-
     settings = context.local_settings(ctx)
     launch.check_can_restart(settings, to_save=SAVED_SETTINGS)
     return settings
@@ -269,9 +256,6 @@ def _parse_members(texts: list[str]) -> dict[str, str]:
 
 def _wait_until_ready(settings: Settings, timeout: float) -> None:
     """Wait until this host works at its new address. Raises Unreachable."""
-    from vswitchctl.hosts.membership.database_role import configured_location
-    from vswitchctl.hosts.membership.status import wait_for
-
     new_address = str(configured_location(settings).ip)
 
     def is_ready(view: MembershipView) -> bool:
@@ -303,8 +287,6 @@ def status(
 
     To check the networks instead, use 'vswitchctl status'.
     """
-    from vswitchctl.hosts.membership.status import wait_for
-
     view = wait_for(context.local_settings(ctx), _is_complete, timeout if wait else 0)
     absent = [host.name for host in view.hosts if host.absent]
     if wait and absent:
@@ -356,8 +338,6 @@ def remove(
     Run this command on another member. The cluster replaces the CA of the hosts. If the host has ever been a
     member, the cluster also replaces the CA of the members. The networks keep forwarding packets.
     """
-    from vswitchctl.hosts.membership.administration import Administration
-
     settings = context.local_settings(ctx)
     administration = Administration(settings)
     kind = administration.find(name)
@@ -394,8 +374,6 @@ def _confirm_removal(name: str, yes: bool) -> None:
 
 def _wait_for_rotation(settings: Settings, timeout: float) -> list[str]:
     """Wait until the old CA is retired, and return the warnings about the cluster. Raises Unreachable."""
-    from vswitchctl.hosts.membership.status import wait_for
-
     view = wait_for(settings, lambda view: not view.rotating, timeout)
     if view.rotating:
         raise Unreachable(
@@ -407,8 +385,6 @@ def _wait_for_rotation(settings: Settings, timeout: float) -> list[str]:
 
 def _forget_host(ctx: typer.Context, name: str) -> list[str]:
     """Delete the reports of a removed host, and return a note if the reports must stay."""
-    from vswitchctl.api_client.client import quote_name
-
     try:
         with context.client(ctx) as client:
             client.send("DELETE", f"/hosts/{quote_name(name)}")

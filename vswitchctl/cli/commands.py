@@ -3,8 +3,6 @@
 Loading every command is slow, so the CLI does that only to print the help or to suggest a fix for a typo.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any, Final
 

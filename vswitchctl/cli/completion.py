@@ -1,11 +1,10 @@
 """The `completion` command, which prints the completion script for bash, zsh or fish."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 
 import typer
+lazy from typer.completion import get_completion_inspect_parameters, shell_complete
 
 from vswitchctl.cli.common.context import OutOption
 from vswitchctl.cli.common.output import print_document
@@ -59,8 +58,6 @@ def _print_script(ctx: typer.Context, shell: Shell) -> None:
     if shell is Shell.BASH:
         print_document(BASH)
         return
-    from typer.completion import shell_complete
-
     prepare()
     shell_complete(ctx.find_root().command, {}, "vswitchctl", COMPLETION_VARIABLE, f"source_{shell.value}")
 
@@ -70,6 +67,4 @@ def prepare() -> None:
 
     Typer skips this initialization because vswitchctl passes `add_completion=False`.
     """
-    from typer.completion import get_completion_inspect_parameters
-
     get_completion_inspect_parameters()

@@ -1,13 +1,11 @@
 """The `confirm` command and prompt, which cancel the automatic rollback of `apply --confirm`."""
 
-from __future__ import annotations
-
 import select
 import sys
 import termios
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,12 +14,10 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import can_ask, console, print_json, print_text
 from vswitchctl.errors import NotFound, Outdated
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.entities import GenerationView
-    from vswitchctl.model.views.inventory import TopologyView
-    from vswitchctl.model.views.operations import OperationView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.entities import GenerationView
+lazy from vswitchctl.model.views.inventory import TopologyView
+lazy from vswitchctl.model.views.operations import OperationView
 
 
 def register(app: typer.Typer) -> None:
@@ -55,8 +51,6 @@ def confirm(
 
 def _confirm_change(client: Client, name: str, generation: int | None = None) -> GenerationView:
     """Confirm the latest change to a topology. Raise Outdated if it is not the given generation."""
-    from vswitchctl.model.views.entities import GenerationView
-
     return client.one("POST", f"/topologies/{quote_name(name)}:confirm", GenerationView, expected=generation)
 
 

@@ -1,8 +1,6 @@
 """The `conns` command, which lists or deletes the conntrack entries of interfaces with ACLs or NAT."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -18,9 +16,7 @@ from vswitchctl.cli.common.output import (
 )
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.connections import ConnectionView, EndsView
+lazy from vswitchctl.model.views.connections import ConnectionView, EndsView, FlushView
 
 COLUMNS = ("INTERFACE", "", "CONNECTION", "STATE", "EXPIRES", "ACLS")
 
@@ -81,8 +77,6 @@ def conns(
 
     Connections are tracked only for interfaces that have ACLs or are behind NAT.
     """
-    from vswitchctl.model.views.connections import ConnectionView, FlushView
-
     query = {
         "interface": interface,
         "topology": topology,

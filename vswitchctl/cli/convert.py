@@ -1,7 +1,5 @@
 """The `convert` command, which writes a topology file in another format."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
@@ -12,6 +10,7 @@ from vswitchctl.cli.common.context import FileArgument, OutOption
 from vswitchctl.cli.common.document import read_document
 from vswitchctl.cli.common.output import print_document
 from vswitchctl.cli.common.output_file import replace_file
+lazy from vswitchctl.topology.formats import networkx_io
 
 
 class Format(StrEnum):
@@ -45,8 +44,6 @@ def convert(
     The command replaces short forms, such as 'hosts: all', with full definitions of bridges, links and
     tenants. Comments are not copied.
     """
-    from vswitchctl.topology.formats import networkx_io
-
     dumps = {
         Format.YAML: networkx_io.dump_yaml,
         Format.JSON: networkx_io.dump_json,

@@ -1,10 +1,8 @@
 """The `db` commands, which manage the topology database: clustering, backups, compaction and upgrades."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -24,13 +22,19 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.cluster.backups.backup import DatabaseMaintenance
-    from vswitchctl.cluster.database.members import Cluster
-    from vswitchctl.intent.copies.restore import Restored
-    from vswitchctl.model.views.database import ClusterView, MemberView
-    from vswitchctl.settings import Settings
+lazy from vswitchctl.cli.restore_plan import refuse_unreadable, show_restore_plans
+lazy from vswitchctl.cluster.backups.backup import DatabaseMaintenance
+lazy from vswitchctl.cluster.backups.daily import take_daily_backup
+lazy from vswitchctl.cluster.backups.stand_in import stand_in
+lazy from vswitchctl.cluster.daemons.ports import find_listening_servers
+lazy from vswitchctl.cluster.database.faults import faults
+lazy from vswitchctl.cluster.database.members import Cluster
+lazy from vswitchctl.daemon import launch
+lazy from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain, problem_texts
+lazy from vswitchctl.intent.copies.restore import Restore, Restored
+lazy from vswitchctl.model.views.database import FAILED, ClusterView, MemberView
+lazy from vswitchctl.model.views.health import Health
+lazy from vswitchctl.settings import Settings
 
 COLUMNS = ("MEMBER", "ID", "ROLE", "REACHABLE", "")
 
@@ -201,10 +205,6 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
     The output shows which member is the leader, and which members are reachable. The exit code is 1 if the
     cluster has no majority.
     """
-    from vswitchctl.cluster.daemons.ports import find_listening_servers
-    from vswitchctl.cluster.database.faults import faults
-    from vswitchctl.model.views.health import Health
-
     view = _cluster(ctx).status()
     if json:
         print_json(view)
@@ -225,8 +225,6 @@ def status(ctx: typer.Context, json: JsonOption = False) -> None:
 
 def _report_other_hosts(ctx: typer.Context) -> None:
     """Ask the daemon about the other hosts' databases, and print any faults, such as a split brain."""
-    from vswitchctl.diagnostics.doctor.hosts import SPLIT_REMEDY, describe_split_brain, problem_texts
-
     try:
         with context.client(ctx) as client:
             hosts = client.hosts()
@@ -265,8 +263,6 @@ def daily_backup(ctx: typer.Context, json: JsonOption = False) -> None:
     A systemd timer runs this command every day. It keeps the latest backup, and the first of each of the last
     14 days that have one. It does nothing if this host is not a member, or if the database has no topology.
     """
-    from vswitchctl.cluster.backups.daily import take_daily_backup
-
     outcome = take_daily_backup(_load_settings_as_root(ctx))
     _print_result(json, {"file": outcome.file}, outcome.summary)
 
@@ -296,11 +292,6 @@ def restore(
     takes the name, unless it has the setting 'host'. If its database is too damaged to start, the command
     replaces the database and starts the daemon.
     """
-    from vswitchctl.cli.restore_plan import refuse_unreadable, show_restore_plans
-    from vswitchctl.cluster.backups.stand_in import stand_in
-    from vswitchctl.daemon import launch
-    from vswitchctl.intent.copies.restore import Restore
-
     settings = launch.running_settings(_load_settings_as_root(ctx))
     with stand_in(settings) as substitute:
         restoring = Restore(settings, file, substitute)
@@ -390,14 +381,10 @@ def upgrade(ctx: typer.Context, json: JsonOption = False) -> None:
 
 
 def _cluster(ctx: typer.Context) -> Cluster:
-    from vswitchctl.cluster.database.members import Cluster
-
     return Cluster(_load_settings_as_root(ctx))
 
 
 def _maintenance(ctx: typer.Context) -> DatabaseMaintenance:
-    from vswitchctl.cluster.backups.backup import DatabaseMaintenance
-
     return DatabaseMaintenance(_load_settings_as_root(ctx))
 
 
@@ -422,8 +409,6 @@ def _print_result(
 
 
 def _format_summary(view: ClusterView) -> str:
-    from vswitchctl.model.views.database import FAILED
-
     schema_and_size = f"schema {view.schema_version}, {view.size:,} bytes"
     if view.kind == "remote":
         return (

@@ -1,9 +1,7 @@
 """The `doctor` command, which finds configuration problems on the hosts and suggests remedies."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,10 +11,10 @@ from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text, warning_line
 from vswitchctl.errors import Unreachable
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.common.table_layout import Cell
-    from vswitchctl.model.views.doctor import FindingView
+lazy from vswitchctl.cli.bundle.archive import write_bundle
+lazy from vswitchctl.cli.common.table_layout import Cell
+lazy from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
+lazy from vswitchctl.model.views.doctor import FindingView
 
 COLUMNS = ("", "AREA", "CHECK", "FOUND")
 
@@ -64,8 +62,6 @@ def doctor(
 
 
 def _write_bundle(ctx: typer.Context, path: Path, json: bool) -> None:
-    from vswitchctl.cli.bundle.archive import write_bundle
-
     contents = write_bundle(ctx, path)
     if json:
         print_json(contents)
@@ -82,8 +78,6 @@ def _write_bundle(ctx: typer.Context, path: Path, json: bool) -> None:
 
 
 def _run_checks(ctx: typer.Context) -> tuple[FindingView, ...]:
-    from vswitchctl.model.views.doctor import FindingView
-
     try:
         with context.client(ctx) as client:
             findings = client.list("/doctor", FindingView)
@@ -91,8 +85,6 @@ def _run_checks(ctx: typer.Context) -> tuple[FindingView, ...]:
             expected = find_expected_causes(faults, client.absent_hosts)
             return tuple(finding for finding in findings if finding.cause not in expected)
     except Unreachable as error:
-        from vswitchctl.diagnostics.doctor.findings import diagnose_without_daemon
-
         return diagnose_without_daemon(context.settings(ctx), error.message)
 
 

@@ -5,8 +5,6 @@ See docs/design/package.md.
 Usage: python -m vswitchctl.cli.downgrade_check VERSION
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import closing

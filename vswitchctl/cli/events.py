@@ -1,20 +1,16 @@
 """The `events` command, which lists past events or prints new events as they happen."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+lazy from rich.text import Text
 
 from vswitchctl.cli.common import complete
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.durations import parse_since
 from vswitchctl.cli.common.output import console
-
-if TYPE_CHECKING:
-    from rich.text import Text
-
-    from vswitchctl.model.views.events import EventView
+lazy from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
+lazy from vswitchctl.model.views.events import EventView
 
 STYLES = {
     "plugged": "green", "made": "green", "up": "green", "connected": "green",
@@ -82,9 +78,6 @@ def events(
 
     With --follow --json, each event is a JSON document on a line of its own.
     """
-    from vswitchctl.cli.common.host_logs import HostLogs, print_as_data
-    from vswitchctl.model.views.events import EventView
-
     earliest_time = None if since is None else parse_since(since)
     filters: dict[str, Any] = {"kind": kind, "topology": topology, "entity": entity}
     query = {name: value for name, value in filters.items() if value}
@@ -107,8 +100,6 @@ def events(
 
 def event_text(view: EventView, host_label: str = "") -> Text:
     """Format an event as one coloured line with its time, host, kind, topology and message."""
-    from rich.text import Text
-
     _, _, action = view.kind.partition(".")
     prefix = f"{view.topology}: " if view.topology else ""
     message = " ".join(view.message.split())

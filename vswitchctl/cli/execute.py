@@ -1,7 +1,5 @@
 """The `exec` command, which runs a program in a namespace."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 
@@ -9,6 +7,8 @@ import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.errors import UserError
+lazy from vswitchctl.api_client.local_namespace import find_namespace
+lazy from vswitchctl.drivers.namespace_exec import become
 
 
 def register(app: typer.Typer) -> None:
@@ -30,9 +30,6 @@ def execute(
     that is a node's name becomes its first IP address. The command keeps your terminal, privileges and files,
     and you get its exit code. 'destroy' does not end it.
     """
-    from vswitchctl.api_client.local_namespace import find_namespace
-    from vswitchctl.drivers.namespace_exec import become
-
     if command and command[0] == "--":
         command = command[1:]
     program, *arguments = command or [os.environ.get("SHELL") or "sh"]

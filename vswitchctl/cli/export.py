@@ -1,10 +1,8 @@
 """The `export` command, which prints the file of a topology with all later changes."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +13,7 @@ from vswitchctl.cli.common.output_file import printed_to, replace_file
 from vswitchctl.cli.common.topology_argument import only_topology, topology_name
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.topology_file import TopologyFileView
+lazy from vswitchctl.model.views.topology_file import TopologyFileView
 
 
 def export(

@@ -1,14 +1,10 @@
 """Describe the result of `validate --failures`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.diagnostics.verification.failures.weak_points import Failures
+lazy from vswitchctl.diagnostics.verification.failures.weak_points import Failures
 
 MAX_EFFECTS: Final = 3
 

@@ -1,12 +1,10 @@
 """The `flows` command, which lists the OpenFlow flows with their purpose and hit counters."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
 from itertools import groupby
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -25,10 +23,8 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.app_lines import EARLIER_RUN, describe_lines
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.flows import FlowView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.flows import FlowView
 
 MAX_COUNTED = 10_000
 """The `flows` command counts at most this many of the flows that `--limit` omits.
@@ -183,8 +179,6 @@ def flows(
 
     The list shows the counters of each flow, and the line of the topology file or app that it comes from.
     """
-    from vswitchctl.model.views.flows import FlowView
-
     query = {
         "bridge": bridge,
         "table": table,

@@ -1,7 +1,5 @@
 """The `help` command, which prints the help of the program, of a command or of a subcommand."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

@@ -1,9 +1,7 @@
 """The `history` and `rollback` commands, which list and restore earlier versions of a topology."""
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,9 +17,9 @@ from vswitchctl.cli.history_text import describe_impact, describe_periods, forma
 from vswitchctl.cli.plan import VerboseOption
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.runtime.differences import without_none
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.entities import GenerationView
+lazy from vswitchctl.model.views.entities import GenerationView
+lazy from vswitchctl.model.views.history import GenerationImpact, TrafficHistory
+lazy from vswitchctl.topology.formats.networkx_io import dump_yaml
 
 COLUMNS = ("GENERATION", "WHEN", "KIND", "BY", "SUMMARY")
 
@@ -148,8 +146,6 @@ def _print_document(client: Client, name: str, generation: int, *, json: bool) -
     if json:
         print_json(document)
         return
-    from vswitchctl.topology.formats.networkx_io import dump_yaml
-
     print_document(dump_yaml(document.topology))
 
 
@@ -189,8 +185,6 @@ def _read_traffic_query(
 
 
 def _print_impact(client: Client, name: str, generation: int, *, json: bool, verbose: bool) -> None:
-    from vswitchctl.model.views.history import GenerationImpact
-
     view = client.one("GET", f"/topologies/{quote_name(name)}/history/{generation}/impact", GenerationImpact)
     if json:
         print_json(view)
@@ -199,8 +193,6 @@ def _print_impact(client: Client, name: str, generation: int, *, json: bool, ver
 
 
 def _print_periods(client: Client, name: str, query: dict[str, Any], *, json: bool) -> None:
-    from vswitchctl.model.views.history import TrafficHistory
-
     view = client.one("GET", f"/topologies/{quote_name(name)}/history:traffic", TrafficHistory, **query)
     if json:
         print_json(view)

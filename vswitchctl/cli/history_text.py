@@ -1,23 +1,19 @@
 """Put into words what the stored generations did with some traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.cli.plan_text import address_lines, change_lines, traffic_lines, without_styles
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.history import (
-        GenerationImpact,
-        Horizon,
-        TraceHistory,
-        TrafficHistory,
-        TrafficPeriod,
-        Turn,
-    )
+lazy from vswitchctl.model.views.history import (
+    GenerationImpact,
+    Horizon,
+    TraceHistory,
+    TrafficHistory,
+    TrafficPeriod,
+    Turn,
+)
 
 MAX_CHANGES: Final = 3
 

@@ -1,7 +1,5 @@
 """The `host` commands, which list the hosts and delete the record of a host that no longer exists."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,15 +1,10 @@
 """Format the report on how a planned change would affect traffic, open connections, ports and flows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from vswitchctl.cli.plan_text import pairs_text
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.plan import ImpactLine, ImpactView
+lazy from vswitchctl.model.views.plan import ImpactLine, ImpactView
 
 
 def impact_lines(view: ImpactView) -> Iterator[str]:

@@ -1,16 +1,14 @@
 """The `version` and `schema` commands, which print the version and the JSON Schema of topology files."""
 
-from __future__ import annotations
-
 from vswitchctl.cli.common.context import JsonOption, OutOption
 from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.common.output_file import printed_to
+lazy from vswitchctl import __version__
+lazy from vswitchctl.topology.schema import json_schema_text
 
 
 def version(json: JsonOption = False) -> None:
     """Print the version."""
-    from vswitchctl import __version__
-
     if json:
         print_json({"version": __version__})
     else:
@@ -19,7 +17,5 @@ def version(json: JsonOption = False) -> None:
 
 def schema(output: OutOption = None) -> None:
     """Print the JSON Schema of topology files, for editors."""
-    from vswitchctl.topology.schema import json_schema_text
-
     with printed_to(output):
         print_document(json_schema_text())

@@ -1,13 +1,11 @@
 """The `init` command, which writes a commented topology file as a starting point."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 from textwrap import wrap
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
@@ -28,10 +26,12 @@ from vswitchctl.starter.request import (
     parse_hosts,
     parse_outside_address,
 )
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.inventory import HostView
-    from vswitchctl.starter.proposal import Proposal
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.drivers.kernel_modules import has_module
+lazy from vswitchctl.drivers.netlink.host_network import read_host_network
+lazy from vswitchctl.model.views.inventory import HostView
+lazy from vswitchctl.starter.proposal import Proposal, propose
+lazy from vswitchctl.starter.templates import SCHEMA_FILE, network_names, render
 
 DEFAULT_FILE = Path("topology.yaml")
 
@@ -131,10 +131,6 @@ def init(
     selects the slower userspace datapath, so that the host keeps its addresses. The host then cannot reach
     the router's outside address.
     """
-    from vswitchctl.drivers.netlink.host_network import read_host_network
-    from vswitchctl.starter.proposal import propose
-    from vswitchctl.starter.templates import SCHEMA_FILE, render
-
     to_stdout = str(file) == "-"
     if not to_stdout:
         init_files.check_target(file, force=force)
@@ -198,8 +194,6 @@ def _default_name(file: Path, template: Template) -> str:
 
 
 def _find_encryption_support(request: Request, views: Sequence[HostView]) -> EncryptionSupport:
-    from vswitchctl.drivers.kernel_modules import has_module
-
     if request.template is not Template.OVERLAY:
         return EncryptionSupport()
     hosts = {}
@@ -213,8 +207,6 @@ def _find_encryption_support(request: Request, views: Sequence[HostView]) -> Enc
 
 def _cluster_hosts(ctx: typer.Context, request: Request) -> Sequence[HostView]:
     """Fetch the cluster's hosts if the topology template needs them. Return none if the request fails."""
-    from vswitchctl.api_client.client import Client
-
     if request.template is Template.NAT or (request.hosts and request.template is Template.TRUNK):
         return ()
     daemon = context.daemon_at(ctx)
@@ -241,8 +233,6 @@ def _parse_host_ip(endpoint: str) -> str:
 
 
 def _summary_lines(proposal: Proposal, file: Path, schema: Path | None) -> Iterator[str]:
-    from vswitchctl.starter.templates import network_names
-
     request = proposal.request
     uplink = proposal.uplink
     outside = proposal.outside
@@ -269,8 +259,6 @@ def _check_lines(proposal: Proposal) -> Iterator[str]:
 
 
 def _next_steps(proposal: Proposal, file: Path) -> Iterator[str]:
-    from vswitchctl.starter.templates import network_names
-
     path = shell_word(file)
     yield from ("", "Then run these commands as root:")
     yield "  vswitchctl up    # Skip this command if the daemon is already running."

@@ -1,7 +1,5 @@
 """Check and write the topology file, and write the JSON Schema beside it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl import durable
@@ -10,6 +8,8 @@ from vswitchctl.errors import UserError
 from vswitchctl.runtime.disk_faults import write_error
 from vswitchctl.shell_words import shell_word
 from vswitchctl.starter.request import Template
+lazy from vswitchctl.topology.load import load_text
+lazy from vswitchctl.topology.schema import json_schema_text
 
 
 def check_target(file: Path, *, force: bool) -> None:
@@ -39,8 +39,6 @@ def check_target(file: Path, *, force: bool) -> None:
 
 def check_text(text: str) -> None:
     """Raise UserError if the generated topology has an error or a warning."""
-    from vswitchctl.topology.load import load_text
-
     findings = load_text(text, "yaml").findings
     if findings:
         finding = findings[0]
@@ -73,8 +71,6 @@ def write_file(file: Path, text: str, *, force: bool) -> None:
 
 def write_schema(file: Path, *, force: bool) -> str:
     """Write the JSON Schema file. Return an empty string on success, or a warning on failure."""
-    from vswitchctl.topology.schema import json_schema_text
-
     text = json_schema_text()
     try:
         if not (file.is_file() and file.read_bytes() == text.encode()):

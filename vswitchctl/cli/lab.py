@@ -1,11 +1,9 @@
 """The `lab` commands, which emulate all hosts of a topology on one computer and inject faults."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal, get_args
+from typing import Annotated, Literal, get_args
 
 import typer
 
@@ -15,13 +13,15 @@ from vswitchctl.cli.common.output import console, note_line, print_json, print_t
 from vswitchctl.cli.ui import PortOption, serve_lab_page
 from vswitchctl.errors import ApplyError, NotFound, UserError
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.transport import YamlFile
-    from vswitchctl.lab.lab import Lab, Report
-    from vswitchctl.lab.plan import LabPlan
-    from vswitchctl.lab.views import LabFault, LabView
-    from vswitchctl.model.views.topology import TopologyDocument
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.transport import YamlFile
+lazy from vswitchctl.cli.common.document import read_document, read_yaml_file
+lazy from vswitchctl.lab.lab import API_SOCKET, Lab, Report, labs
+lazy from vswitchctl.lab.plan import LabPlan, plan_lab
+lazy from vswitchctl.lab.run_in_host import run_inside
+lazy from vswitchctl.lab.views import LabFault, LabView
+lazy from vswitchctl.model.views.operations import OperationState
+lazy from vswitchctl.model.views.topology import TopologyDocument
 
 FaultName = Literal["link", "mgmt", "uplink", "host", "shutdown", "daemon", "ovs", "db", "libvirt"]
 
@@ -69,10 +69,6 @@ def up(
     it again to continue. If you have added a host to the file, run the command again to add that host to the
     lab.
     """
-    from vswitchctl.cli.common.document import read_document, read_yaml_file
-    from vswitchctl.lab.lab import Lab
-    from vswitchctl.lab.plan import plan_lab
-
     _require_root()
     document = read_document(file)
     yaml_file = read_yaml_file(file)
@@ -116,10 +112,6 @@ def _apply(
 
     Raise ApplyError if the operation fails or times out.
     """
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.lab.lab import API_SOCKET
-    from vswitchctl.model.views.operations import OperationState
-
     first = lab.plan.hosts[0]
     report(first.name, "apply")
     with Client(lab.machine(first).path(API_SOCKET)) as client:
@@ -171,8 +163,6 @@ def shell(lab: LabArgument, host: HostArgument) -> None:
 
 
 def _run_on_host(name: str, host: str, command: list[str], extra_environment: dict[str, str]) -> int:
-    from vswitchctl.lab.run_in_host import run_inside
-
     _require_root()
     machine, environment = _find_lab(name).inside(host)
     return run_inside(machine, command, {**environment, **extra_environment})
@@ -209,16 +199,12 @@ def status(
     program has a different process ID inside an emulated host. To get the process ID of a program inside an
     emulated host, run 'vswitchctl lab exec NAME HOST pidof PROGRAM'.
     """
-    from vswitchctl.lab.lab import labs
-
     _require_root()
     _print_labs([_find_lab(lab)] if lab else list(labs()), json)
 
 
 def _find_lab(name: str) -> Lab:
     """Find a lab by its name or by the topology file from which the lab was started."""
-    from vswitchctl.lab.lab import labs
-
     all_labs = labs()
     for lab in all_labs:
         if lab.name == name:
@@ -281,8 +267,6 @@ def fail(
     fault type 'db'. To kill libvirtd, choose the fault type 'libvirt'. A running daemon restarts its database
     automatically.
     """
-    from vswitchctl.lab.views import LabFault
-
     _require_root()
     if other is not None and (what not in ("link", "mgmt") or other == host):
         raise UserError(

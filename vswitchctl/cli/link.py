@@ -1,7 +1,5 @@
 """The `link` commands, which hold a link down for a rehearsal, and release it."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -13,6 +11,7 @@ from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_json, print_text, require_consent, warning_line
 from vswitchctl.cli.common.topology_argument import only_topology
 from vswitchctl.shell_words import shell_word
+lazy from vswitchctl.model.views.links import LinkHoldView
 
 BridgeArgument = Annotated[
     str,
@@ -59,8 +58,6 @@ def down(
     It asks first if managed bridges have no other path. The hold outlasts restarts and changes of the
     topology, and 'status' reports it until you run 'link up' or remove the link.
     """
-    from vswitchctl.model.views.links import LinkHoldView
-
     with context.client(ctx) as client:
         path = hold_path(topology or only_topology(client), bridge, peer)
         view = client.one("GET", path, LinkHoldView, number=number)
@@ -90,8 +87,6 @@ def up(
     json: JsonOption = False,
 ) -> None:
     """End the hold of a link, or the wait of a flapping link, tunnel or uplink."""
-    from vswitchctl.model.views.links import LinkHoldView
-
     with context.client(ctx) as client:
         path = hold_path(topology or only_topology(client), bridge, peer)
         before = client.one("GET", path, LinkHoldView, number=number)

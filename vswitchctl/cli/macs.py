@@ -1,19 +1,15 @@
 """The `macs` command, which lists the configured, learned and blocked MAC addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_views, warning_line
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.connections import MacView
+lazy from vswitchctl.model.views.connections import MacView
 
 COLUMNS = ("NETWORK", "MAC", "KIND", "BRIDGE", "PORT", "AGE", "ADDRESSES")
 
@@ -46,8 +42,6 @@ def macs(
     The table contains the addresses that a topology declares, the addresses that the switch has learned, and
     the addresses that port security has refused.
     """
-    from vswitchctl.model.views.connections import MacView
-
     query = {
         "mac": mac,
         "topology": topology,

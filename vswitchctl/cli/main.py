@@ -1,13 +1,12 @@
 """The entry point of `vswitchctl`. To keep the start fast, each command imports its modules when it runs."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys
 from io import TextIOWrapper
 from pathlib import Path
 from typing import Annotated, Any
+lazy from difflib import get_close_matches
 
 import typer
 
@@ -27,6 +26,10 @@ from vswitchctl.cli.parsing.examples import EXAMPLES
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import Aborted, UserError, VswitchctlError
 from vswitchctl.runtime.user_namespace import count_users
+lazy from vswitchctl.cli.info import version as print_version
+lazy from vswitchctl.drivers.single_user import ignore_user_changes
+lazy from vswitchctl.runtime import sandbox
+lazy from vswitchctl.runtime.disk_faults import blame_disk
 
 EXIT_INTERRUPTED = 130
 """The exit code after Ctrl-C. The value is 128 + SIGINT, which is the convention of sh(1)."""
@@ -116,8 +119,6 @@ def options(
     state.token_file = token_file
     state.ca_file = ca_file
     if version:
-        from vswitchctl.cli.info import version as print_version
-
         print_version()
         raise typer.Exit
     if ctx.invoked_subcommand is None:
@@ -128,9 +129,6 @@ def options(
 
 def _prepare_for_single_user(command: str) -> None:
     """Adapt to a sandbox, or to a container that has only one user."""
-    from vswitchctl.drivers.single_user import ignore_user_changes
-    from vswitchctl.runtime import sandbox
-
     if not sandbox.is_inside():
         ignore_user_changes()
     elif command in _NOT_IN_SANDBOX:
@@ -174,7 +172,7 @@ def run(arguments: list[str]) -> int:
         return _handle_broken_pipe()
     except OSError as error:
         return _handle_error(_explain_os_error(error), state)
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         return EXIT_INTERRUPTED
     warn_of_missing_hosts(state.missing)
     if state.absent:
@@ -210,8 +208,6 @@ def _handle_broken_pipe() -> int:
 
 def _help_hint(error: Any, arguments: list[str]) -> str:
     """Say how to do the task that a wrong command line names, or show the closest example of its command."""
-    from difflib import get_close_matches
-
     context = getattr(error, "ctx", None)
     if context is None:
         return "see vswitchctl --help"
@@ -232,8 +228,6 @@ def _help_hint(error: Any, arguments: list[str]) -> str:
 
 
 def _explain_os_error(error: OSError) -> UserError:
-    from vswitchctl.runtime.disk_faults import blame_disk
-
     fault = blame_disk(error)
     if fault is not None:
         return UserError(fault.reason, fault.remedy)

@@ -1,10 +1,8 @@
 """The command `cluster maintenance`, which takes a host out of service and back."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -12,10 +10,8 @@ from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption, TimeoutOption
 from vswitchctl.cli.common.output import print_json, print_lines, print_text, warning_line
 from vswitchctl.runtime.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.maintenance import MaintenanceView
+lazy from vswitchctl.api_client.client import Client, quote_name
+lazy from vswitchctl.model.views.maintenance import MaintenanceView
 
 HANDOVER_TIMEOUT: Final = scaled(60.0)
 POLL_INTERVAL: Final = 0.25
@@ -37,8 +33,6 @@ def maintenance(
     repeat the command to check again. With --end, the command waits until a running host can take its
     gateways back.
     """
-    from vswitchctl.api_client.client import quote_name
-
     with context.client(ctx) as client:
         client.send("DELETE" if end else "PUT", f"/hosts/{quote_name(host)}/maintenance")
         view = _wait_until(client, host, _has_returned if end else _has_handed_over, timeout)
@@ -53,9 +47,6 @@ def maintenance(
 
 
 def read_report(client: Client, host: str) -> MaintenanceView:
-    from vswitchctl.api_client.client import quote_name
-    from vswitchctl.model.views.maintenance import MaintenanceView
-
     return client.one("GET", f"/hosts/{quote_name(host)}/maintenance", MaintenanceView)
 
 

@@ -1,8 +1,7 @@
 """The `meters` command, which lists the OpenFlow meters (rate limits) or QoS queues with their counters."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from collections.abc import Sequence
 
 import typer
 
@@ -10,12 +9,8 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, print_json, print_views
 from vswitchctl.model.entity_id import split_entity
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from vswitchctl.model.views.common import OnHost
-    from vswitchctl.model.views.connections import MeterView, QueueView
+lazy from vswitchctl.model.views.common import OnHost
+lazy from vswitchctl.model.views.connections import MeterView, QueueView
 
 METER_COLUMNS = ("BRIDGE", "METER", "FOR", "LIMIT", "BURST", "PACKETS", "DROPPED", "SOURCE")
 QUEUE_COLUMNS = ("BRIDGE", "PORT", "QOS", "QUEUE", "FOR", "SETTINGS", "PACKETS", "BYTES", "OWNER")
@@ -38,8 +33,6 @@ def meters(
     json: JsonOption = False,
 ) -> None:
     """List the rate limits (meters) or QoS queues with their counters."""
-    from vswitchctl.model.views.connections import MeterView, QueueView
-
     with context.client(ctx) as client:
         if queues:
             views = client.list("/queues", QueueView, bridge=bridge)

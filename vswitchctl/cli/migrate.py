@@ -1,9 +1,7 @@
 """The `migrate` and `evacuate` commands, which migrate one VM or all VMs of a host."""
 
-from __future__ import annotations
-
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +13,14 @@ from vswitchctl.cli.common.output import note_line, print_json, print_table, pri
 from vswitchctl.cli.maintenance import read_report
 from vswitchctl.cli.migration_progress import show_progress
 from vswitchctl.errors import VswitchctlError
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.vms import EvacuationProgress, MigrationProgress
+lazy from vswitchctl.cli.migrations import along
+lazy from vswitchctl.model.views.inventory import HostView
+lazy from vswitchctl.model.views.vms import (
+    EvacuationProgress,
+    EvacuationRequest,
+    MigrationProgress,
+    MigrationRequest,
+)
 
 
 class LeftBehind(StrEnum):
@@ -211,8 +214,6 @@ def migrate(
     interfaces, ACLs, rate limits and conntrack entries move to the destination host. Its processes stay
     behind, and lose their network and their connections.
     """
-    from vswitchctl.model.views.vms import MigrationRequest
-
     request = MigrationRequest(
         to=to,
         uri=uri,
@@ -251,8 +252,6 @@ def migrate(
     for note in progress.notes:
         print_text(note)
     if progress.record is not None:
-        from vswitchctl.cli.migrations import along
-
         connections_summary = along(progress.record)
         print_text(connections_summary)
 
@@ -303,8 +302,6 @@ def evacuate(
 
     The exit code is 1 if a VM could not be migrated.
     """
-    from vswitchctl.model.views.vms import EvacuationRequest
-
     request = EvacuationRequest(
         parallel=parallel,
         tunnelled=tunnelled,
@@ -352,8 +349,6 @@ def evacuate(
 
 def _note_remaining_work(ctx: typer.Context, host: str) -> None:
     """Name the maintenance command, unless the host is known to have no work apart from its VMs."""
-    from vswitchctl.model.views.inventory import HostView
-
     try:
         with context.client(ctx) as client:
             # The name "." stands for the host of the connected daemon, so look up its real name.

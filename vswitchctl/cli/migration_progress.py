@@ -1,17 +1,13 @@
 """Show the progress of migrations on standard error: as bars on a terminal, and otherwise as lines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from rich.progress import BarColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
 
 from vswitchctl.cli.common.output import console, print_lines, warning_line
-
-if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
-
-    from vswitchctl.model.views.vms import MigrationProgress
+lazy from vswitchctl.model.views.vms import MigrationProgress
 
 MIB: Final = 2**20
 
@@ -50,8 +46,6 @@ class ProgressDisplay:
 @contextmanager
 def show_progress(*, json: bool) -> Iterator[ProgressDisplay]:
     """Yield a display whose bars disappear at the end. With `json`, it prints no progress lines."""
-    from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
-
     terminal = console(err=True)
     columns = (
         TextColumn("{task.description}", markup=False),

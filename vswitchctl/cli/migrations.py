@@ -1,8 +1,7 @@
 """The `migrations` command, which reports on past VM migrations, including their downtime."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from collections.abc import Iterator, Sequence
 
 import typer
 
@@ -10,11 +9,7 @@ from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json, print_table, print_text
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from vswitchctl.model.views.migrations import MigrationView
+lazy from vswitchctl.model.views.migrations import MigrationView
 
 COLUMNS = ("ID", "BEGAN", "VM", "FROM", "TO", "OUTCOME", "TOOK", "CONNECTIONS")
 STEP_COLUMNS = ("PHASE", "STEP", "AFTER", "")
@@ -62,8 +57,6 @@ def migrations(
     The list of migrations is sorted from newest to oldest. The list also includes migrations that were
     started by other tools, such as virsh.
     """
-    from vswitchctl.model.views.migrations import MigrationView
-
     if migration is not None:
         with context.client(ctx) as client:
             view = client.one("GET", f"/migrations/{quote_name(migration)}", MigrationView)

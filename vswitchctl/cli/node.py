@@ -1,11 +1,10 @@
 """The `node` commands, which show, add, change or remove one namespace or VM of an applied topology."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, NoReturn
+from typing import Annotated, NoReturn
 
 import typer
+lazy import yaml
 
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import context
@@ -15,10 +14,9 @@ from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.plan import EXIT_CHANGES, VerboseOption, announce_interruptions, show_plan
-
-if TYPE_CHECKING:
-    from vswitchctl.model.document.node_change import NodeDocument
-    from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.model.document.node_change import NodeDocument
+lazy from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.topology.loading.node_file import load_node
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the node in the topology.")]
 FileArgument = Annotated[
@@ -65,8 +63,6 @@ def show(
 
     The output includes the node's links and its automatically assigned addresses.
     """
-    import yaml
-
     with context.client(ctx) as client:
         reply = client.node(topology, name)
     with printed_to(output):
@@ -95,7 +91,6 @@ def put(
     Applying a topology file does not delete a node that you added with 'node set', even if the file omits the
     node. The 'plan' command lists the nodes that stay in the topology because you added them with 'node set'.
     """
-    from vswitchctl.topology.loading.node_file import load_node
 
     def stored_tenants() -> list[str]:
         with context.client(ctx) as client:

@@ -1,18 +1,14 @@
 """Print the results of `ping` as text."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.cli.common.output import error_line, print_lines, print_text
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.objects import InterfaceView
-    from vswitchctl.model.views.ping import PingResult, PingView
+lazy from vswitchctl.model.views.objects import InterfaceView
+lazy from vswitchctl.model.views.ping import PingResult, PingView
 
 SYMBOLS: Final = {"ok": ".", "loss": "~", "unreachable": "X", "unknown": "?"}
 MEANINGS: Final = {

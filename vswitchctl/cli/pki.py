@@ -1,11 +1,10 @@
 """The `pki` commands, which manage the certificate authority (CA) and the TLS certificates of the hosts."""
 
-from __future__ import annotations
-
 import sys
+import time
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,10 +19,12 @@ from vswitchctl.cli.common.output import (
     write_binary,
 )
 from vswitchctl.errors import Conflict, UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.model.state.host_facts import CertificateFact
-    from vswitchctl.pki.authority import IssuedCertificate
+lazy from vswitchctl.cluster.database.known_members import KnownMembers
+lazy from vswitchctl.diagnostics.doctor.certificates import certificate_faults, days_left
+lazy from vswitchctl.model.state.host_facts import CertificateFact
+lazy from vswitchctl.pki import authority
+lazy from vswitchctl.pki.directory import Directory
+lazy from vswitchctl.pki.private_file import write_private
 
 STDOUT = Path("-")
 
@@ -47,11 +48,8 @@ def init(ctx: typer.Context, days: DaysOption = 3650, json: JsonOption = False) 
 
     Keep a copy of the CA's private key, ca.key, in a safe place.
     """
-    from vswitchctl.pki.authority import init
-    from vswitchctl.pki.directory import Directory
-
     pki = Directory(context.settings(ctx).pki_dir)
-    expires = init(pki, days)
+    expires = authority.init(pki, days)
     if json:
         print_json({"ca": str(pki.ca), "key": str(pki.ca_key), "expires": expires})
         return
@@ -112,9 +110,6 @@ def issue(
     certificate for the database. To issue it, set VSWITCHCTL_PKI_DIR=/var/lib/vswitchctl/pki/database, and
     unpack the archive into that directory of the member.
     """
-    from vswitchctl.pki.authority import issue, write_certificate_files
-    from vswitchctl.pki.directory import Directory
-
     settings = context.settings(ctx)
     pki = Directory(settings.pki_dir)
     if here:
@@ -126,8 +121,8 @@ def issue(
                 ),
                 "omit --here",
             )
-        issued = issue(pki, settings.host, addresses or (), days)
-        write_certificate_files(pki.path, issued)
+        issued = authority.issue(pki, settings.host, addresses or (), days)
+        authority.write_certificate_files(pki.path, issued)
         _print_issued(settings.host, issued, pki.path, json)
         return
     if host is None:
@@ -145,7 +140,7 @@ def issue(
             "give a file with --output, or pipe the output to tar -x",
         )
     _refuse_overwrite(target)
-    issued = issue(pki, host, addresses or (), days)
+    issued = authority.issue(pki, host, addresses or (), days)
     _write_credentials(issued, target)
     if target != STDOUT:
         _print_issued(host, issued, target, json)
@@ -162,10 +157,6 @@ def rotate(ctx: typer.Context, days: DaysOption = 397, json: JsonOption = False)
     the CA's key, which only the members have. If you manage the certificates by hand, renew another host's
     certificate with 'vswitchctl pki issue' on the host that has the key.
     """
-    from vswitchctl.cluster.database.known_members import KnownMembers
-    from vswitchctl.pki.authority import rotate
-    from vswitchctl.pki.directory import Directory
-
     settings = context.settings(ctx)
     pki = Directory(settings.pki_dir)
     if not pki.ca_key.exists() and KnownMembers(pki.cluster).record() is not None:
@@ -175,21 +166,16 @@ def rotate(ctx: typer.Context, days: DaysOption = 397, json: JsonOption = False)
             f"been stolen, run 'vswitchctl cluster remove {settings.host}' on a member, and invite "
             "the host again",
         )
-    issued = rotate(pki, settings.host, days)
+    issued = authority.rotate(pki, settings.host, days)
     _print_issued(settings.host, issued, settings.pki_dir, json)
 
 
 @group.command()
 def show(ctx: typer.Context, json: JsonOption = False) -> None:
     """Show this host's certificates, with their names and expiry dates."""
-    import time
-
-    from vswitchctl.diagnostics.doctor.certificates import certificate_faults, days_left
-    from vswitchctl.pki.authority import certificate_facts
-
     settings = context.settings(ctx)
     now = time.time()
-    facts = list(certificate_facts(settings))
+    facts = list(authority.certificate_facts(settings))
     if json:
         print_json([_certificate_json(fact, days_left(fact, now)) for fact in facts])
         return
@@ -213,19 +199,16 @@ def _refuse_overwrite(target: Path) -> None:
         )
 
 
-def _write_credentials(issued: IssuedCertificate, target: Path) -> None:
-    from vswitchctl.pki.authority import archive, write_certificate_files
-    from vswitchctl.pki.private_file import write_private
-
+def _write_credentials(issued: authority.IssuedCertificate, target: Path) -> None:
     if target == STDOUT:
-        write_binary(archive(issued))
+        write_binary(authority.archive(issued))
     elif target.suffix == ".tar":
-        write_private(target, archive(issued))
+        write_private(target, authority.archive(issued))
     else:
-        write_certificate_files(target, issued)
+        authority.write_certificate_files(target, issued)
 
 
-def _print_issued(host: str, issued: IssuedCertificate, destination: Path, json: bool) -> None:
+def _print_issued(host: str, issued: authority.IssuedCertificate, destination: Path, json: bool) -> None:
     if json:
         print_json(
             {"host": host, "names": list(issued.names), "expires": issued.expires, "where": str(destination)}

@@ -1,12 +1,13 @@
 """The `plan` command, which shows what `apply` would change, and the functions that print a plan."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from rich.console import Console
+lazy from rich.segment import Segments
+lazy from rich.text import Text
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.absence import describe_absence
@@ -32,11 +33,8 @@ from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from rich.console import Console
-
-    from vswitchctl.model.views.plan import ChangeView, FlowCount, PlanView
+lazy from vswitchctl.cli.common.table_layout import lay_out
+lazy from vswitchctl.model.views.plan import ChangeView, FlowCount, PlanView
 
 EXIT_CHANGES = 2
 """The exit code for a plan that contains changes. `terraform plan -detailed-exitcode` uses the same code."""
@@ -122,8 +120,6 @@ def print_plan(terminal: Console, view: PlanView, *, verbose: bool = False, docu
 
 
 def _print_styled(terminal: Console, lines: Iterable[Line]) -> None:
-    from rich.text import Text
-
     for line in lines:
         # Escape the text first, because Rich would delete some control characters instead of showing them.
         terminal.print(Text.assemble(*((escape_line(text), style) for text, style in line)), soft_wrap=True)
@@ -134,11 +130,6 @@ def _print_devices(terminal: Console, changes: Sequence[ChangeView]) -> None:
 
     Each row gives the reason for the change and the related line of the topology file.
     """
-    from rich.segment import Segments
-    from rich.text import Text
-
-    from vswitchctl.cli.common.table_layout import lay_out
-
     for kind, of_kind in group_by(changes, lambda change: change.kind).items():
         rows = []
         for change in of_kind:

@@ -4,12 +4,10 @@ This module must not call pydantic methods, because `apply` passes it plain JSON
 models.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.cli.traffic_summary import (
     describe_narrow_loss,
@@ -18,18 +16,17 @@ from vswitchctl.cli.traffic_summary import (
     summary_text,
 )
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.interruptions import InterruptionView
-    from vswitchctl.model.views.plan import (
-        AddressChange,
-        ChangedPairs,
-        DeclaredChange,
-        DeclaredPlan,
-        FieldChange,
-        TrafficChange,
-        UnmatchedName,
-    )
+lazy from vswitchctl.model.views.interruptions import InterruptionView
+lazy from vswitchctl.model.views.plan import (
+    AddressChange,
+    ChangedPairs,
+    DeclaredChange,
+    DeclaredPlan,
+    FieldChange,
+    TrafficChange,
+    UnmatchedName,
+)
+lazy from vswitchctl.topology.similar_names import list_some
 
 Line = list[tuple[str, str]]
 """One line of terminal output, as a list of (text, style) pairs."""
@@ -94,8 +91,6 @@ def interruption_lines(interruptions: Sequence[InterruptionView], *, verbose: bo
 
 
 def _describe_mac_changes(changes: Sequence[InterruptionView]) -> str:
-    from vswitchctl.topology.similar_names import list_some
-
     addresses = [address for entry in changes for address in entry.addresses]
     return f"changes and announces the MAC address of {list_some(addresses)} on the LAN"
 

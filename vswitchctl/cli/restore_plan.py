@@ -3,8 +3,6 @@
 The text goes to standard error with the other warnings, so that standard output has only the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path

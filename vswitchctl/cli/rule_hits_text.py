@@ -1,16 +1,12 @@
 """Format the hits of the rules that a plan removes or narrows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.cli.plan_text import MAX_LINES, Line
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.acls import RuleHits
+lazy from vswitchctl.model.views.acls import RuleHits
 
 SAME_START: Final = timedelta(minutes=1)
 """Hosts that began to count within this time have installed the same change."""

@@ -1,7 +1,5 @@
 """The `sandbox` command, which gives an ordinary user a private daemon."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 
@@ -9,6 +7,7 @@ import typer
 
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.sandbox import is_inside
+lazy from vswitchctl.sandbox.enter import run
 
 
 def register(app: typer.Typer) -> None:
@@ -41,8 +40,6 @@ def sandbox(
     in another terminal to join it. When the last of these commands ends, so do all topologies and processes
     in the sandbox.
     """
-    from vswitchctl.sandbox.enter import run
-
     if is_inside():
         raise UserError("you are already in a sandbox", "run your command directly, or leave with 'exit'")
     raise typer.Exit(run(name, command or [os.environ.get("SHELL") or "sh"], publish or ()))

@@ -1,11 +1,10 @@
 """The `status` command, which summarizes the health of all hosts and networks on one screen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
+lazy from rich.text import Text
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.adoption_hints import adoption_hints
@@ -17,9 +16,7 @@ from vswitchctl.cli.warning_text import accepted_lines, status_warnings
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.health_parts import title_of
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.status import PartCount, ProblemView, StatusView
+lazy from vswitchctl.model.views.status import PartCount, ProblemView, StatusView
 
 MAX_PROBLEMS: Final = 8
 MAX_LISTED: Final = 3
@@ -57,8 +54,6 @@ def status(
 
 
 def _read_status(ctx: typer.Context, name: str | None) -> StatusView:
-    from vswitchctl.model.views.status import ProblemView, StatusView
-
     try:
         with context.client(ctx) as client:
             if name is not None and name.lower().endswith(FILE_SUFFIXES) and is_file(name):
@@ -100,8 +95,6 @@ def _count_text(count: PartCount) -> str:
 
 
 def _print_problem(problem: ProblemView) -> None:
-    from rich.text import Text
-
     console().print(Text.assemble(status_text(problem.severity), f": {problem.reason}"), soft_wrap=True)
     place = []
     if problem.hosts:

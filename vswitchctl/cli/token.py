@@ -1,12 +1,11 @@
 """The `token` commands, which create, list and revoke the API tokens for the daemon's TCP port."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Literal
 
 import typer
+lazy from pydantic import ValidationError
 
 from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import context
@@ -23,11 +22,10 @@ from vswitchctl.cli.common.output import (
 from vswitchctl.errors import Unreachable, UserError, VswitchctlError
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.runtime.disk_faults import write_error
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.daemon.remote_access import Access
-    from vswitchctl.model.views.tokens import CreatedToken, NewToken, TokenView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.daemon.remote_access import Access, enable_access, plan_access
+lazy from vswitchctl.model.views.tokens import LIFETIME_MAX, CreatedToken, NewToken, Role, TokenView
+lazy from vswitchctl.pki.private_file import write_private
 
 COLUMNS = ("NAME", "ID", "ROLE", "TENANT", "EXPIRES", "LAST USED")
 
@@ -108,9 +106,6 @@ def invite(
     Trust. The computer then accepts this CA for every website, and root on any member can issue such
     certificates, so a separate Firefox profile or your site's own certificate is safer.
     """
-    from vswitchctl.daemon.remote_access import enable_access, plan_access
-    from vswitchctl.model.views.tokens import CreatedToken
-
     request = _build_request(role, tenant, name, expires, output)
     plan = plan_access(context.local_settings(ctx), address)
     steps = [f"  - {step}" for step in plan.steps()]
@@ -122,7 +117,7 @@ def invite(
         token = client.one("POST", "/tokens", CreatedToken, request)
         try:
             access = enable_access(plan)
-        except (VswitchctlError, OSError):
+        except VswitchctlError, OSError:
             # Revoke the token. If that fails, it is harmless, because nobody has seen the token's secret.
             with suppress(Unreachable):
                 client.send("DELETE", f"/tokens/{quote_name(token.id)}")
@@ -186,8 +181,6 @@ def create(
     The daemon does not store the token's secret, so the token is shown only once. With --output, the command
     writes the token to a file that only you can read. You can give that file to --token-file.
     """
-    from vswitchctl.model.views.tokens import CreatedToken
-
     request = _build_request(role, tenant, name, expires, output)
     with context.client(ctx) as client:
         token = client.one("POST", "/tokens", CreatedToken, request)
@@ -212,8 +205,6 @@ def list_tokens(ctx: typer.Context, json: JsonOption = False) -> None:
 
     The list shows when each token was last used since the daemon started.
     """
-    from vswitchctl.model.views.tokens import TokenView
-
     with context.client(ctx) as client:
         tokens = client.list("/tokens", TokenView)
     if json:
@@ -244,10 +235,6 @@ def revoke(
 def _build_request(
     role: RoleName, tenant: str | None, name: str | None, expires: str | None, output: Path | None
 ) -> NewToken:
-    from pydantic import ValidationError
-
-    from vswitchctl.model.views.tokens import NewToken, Role
-
     lifetime = None if expires is None else parse_lifetime(expires)
     try:
         request = NewToken(role=Role(role), tenant=tenant, name=name, lifetime=lifetime)
@@ -260,8 +247,6 @@ def _build_request(
 
 def _save_token(client: Client, token: CreatedToken, output: Path) -> None:
     """Write a new token to a file. If the write fails, revoke the token and raise UserError."""
-    from vswitchctl.pki.private_file import write_private
-
     try:
         write_private(output, f"{token.secret}\n".encode())
     except OSError as error:
@@ -285,8 +270,6 @@ def _token_row(token: TokenView) -> tuple[str, ...]:
 
 def parse_lifetime(text: str) -> int:
     """Convert a lifetime such as '30d' to seconds. Raise UserError if the lifetime is invalid."""
-    from vswitchctl.model.views.tokens import LIFETIME_MAX
-
     seconds = parse_duration(text) or 0
     if not 0 < seconds <= LIFETIME_MAX:
         raise UserError(

@@ -1,25 +1,21 @@
 """The `top` command, which shows live traffic rates with the highest rate first."""
 
-from __future__ import annotations
-
 import sys
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy from collections.abc import Callable, Iterator, Sequence
 
 import typer
+lazy from rich.live import Live
+lazy from rich.table import Table
 
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import console, note_line, print_json, print_record, print_views
 from vswitchctl.errors import RetryableError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from rich.table import Table
-
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.top import TopBy, TopView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.reconnect import Reconnect
+lazy from vswitchctl.model.views.top import TopBy, TopView
 
 
 class By(StrEnum):
@@ -89,9 +85,6 @@ def top(
 
 
 def _poll_rates(client: Client, by: TopBy, sort: Sort, interval: float) -> Iterator[tuple[TopView, ...]]:
-    from vswitchctl.api_client.reconnect import Reconnect
-    from vswitchctl.model.views.top import TopView
-
     reconnect = Reconnect(note_line)
     while True:
         try:
@@ -125,8 +118,6 @@ def _print_rates(views: Sequence[TopView], by: By, json: bool) -> None:
 
 
 def _show_live_table(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
-    from rich.live import Live
-
     terminal = console()
     with Live(console=terminal, screen=True, auto_refresh=False) as live:
         for views in readings:
@@ -139,8 +130,6 @@ def _show_live_table(readings: Iterator[tuple[TopView, ...]], by: By) -> None:
 
 
 def _build_table(views: Sequence[TopView], by: By) -> Table:
-    from rich.table import Table
-
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in columns(by):
         is_numeric = column not in (by.upper(), "TENANT")

@@ -1,8 +1,6 @@
 """The `trace` command, which shows a packet's path and the rule that allows or drops the packet."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any, Literal, cast
+from typing import Annotated, Any, Literal, cast
 
 import typer
 
@@ -13,10 +11,8 @@ from vswitchctl.cli.trace_live import EXIT_BLOCKED, watch
 from vswitchctl.cli.trace_source import find_source
 from vswitchctl.cli.trace_text import print_flows, print_probe, print_stages
 from vswitchctl.errors import NotFound, UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.trace import LiveQuery, Protocol, TraceRequest, TraceView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.trace import LIVE_SECONDS, LiveQuery, Protocol, TraceRequest, TraceView
 
 
 def _port_option(protocol: str) -> Any:
@@ -188,8 +184,6 @@ def trace(
     the packet, for example through the action NORMAL of another program's flow. With --send, it is 2 if
     the packet is refused or gets no answer, and 1 if it could not be sent or observed.
     """
-    from vswitchctl.model.views.trace import TraceRequest
-
     if live:
         _watch(ctx, _live_query(ctx, source, to, packet), json, host)
         return
@@ -237,8 +231,6 @@ def trace(
 
 def _trace(client: Client, request: TraceRequest, send: bool) -> TraceView:
     """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
-    from vswitchctl.model.views.trace import TraceView
-
     path = "/probes" if send else "/trace"
     try:
         return client.one("POST", path, TraceView, request)
@@ -290,8 +282,6 @@ SINGLE_PACKET_OPTIONS = (
 
 
 def _live_query(ctx: typer.Context, source: str | None, to: str | None, packet: str) -> LiveQuery:
-    from vswitchctl.model.views.trace import LIVE_SECONDS, LiveQuery
-
     defaults = {parameter.name: parameter.default for parameter in ctx.command.params}
     if any(ctx.params[name] != defaults[name] for name in SINGLE_PACKET_OPTIONS):
         raise UserError(

@@ -1,21 +1,16 @@
 """The `trace --live` command, which shows in real time which packets the switch drops."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import typer
+lazy from rich.live import Live
+lazy from rich.table import Table
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import console, print_record, print_text
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
+lazy from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
 
 EXIT_BLOCKED = 2
 """The exit code of `trace` if a packet or its reply is dropped."""
@@ -34,8 +29,6 @@ def watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) ->
 
     Raise Exit with code 2 if a packet was dropped.
     """
-    from vswitchctl.model.views.trace import DroppedPacket
-
     with context.client(ctx, host) as client:
         drops = client.stream("GET", "/trace/live", DroppedPacket, **query.model_dump())
         if json:
@@ -87,8 +80,6 @@ def _format_counters(view: DroppedPacket) -> str:
 
 def _print_rows(drops: Iterator[DroppedPacket]) -> int:
     """Show a live table with one row for each kind of dropped packet, and return the number of rows."""
-    from rich.live import Live
-
     rows: dict[tuple[str, str, str], DroppedPacket] = {}
     with Live(_build_table(rows), console=console(), auto_refresh=False) as live:
         for view in drops:
@@ -103,8 +94,6 @@ def _print_rows(drops: Iterator[DroppedPacket]) -> int:
 
 
 def _build_table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
-    from rich.table import Table
-
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in COLUMNS:
         table.add_column(column, overflow="fold")

@@ -1,14 +1,9 @@
 """Put into words what a trace predicts for a path with emulated links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from vswitchctl.model.state.queue import rate_text
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.trace import TraceView
+lazy from vswitchctl.model.views.trace import TraceView
 
 
 def describe_prediction(view: TraceView) -> Iterator[tuple[str, str]]:

@@ -1,17 +1,13 @@
 """Find the endpoint that has the IP address from which a trace starts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.objects import AddressView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.objects import AddressView
 
 SOURCE_FIELDS: Final = frozenset({"ip_src", "nw_src", "ipv6_src"})
 
@@ -26,8 +22,6 @@ class AddressSource(NamedTuple):
 
 def find_source(client: Client, text: str, packet: str) -> AddressSource | None:
     """Return the endpoint with the IP address `text`, or None. Raise UserError if there are several."""
-    from vswitchctl.model.views.objects import AddressView
-
     try:
         address = ip_address(text)
     except ValueError:

@@ -1,17 +1,13 @@
 """Print a packet trace, either as processing stages (ACL, NAT and so on) or as matching OpenFlow flows."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.cli.common.output import print_lines, print_table, print_text
 from vswitchctl.cli.history_text import describe_trace_history
 from vswitchctl.cli.trace_prediction import describe_prediction
 from vswitchctl.runtime.app_lines import describe_lines
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.probe import ProbeResult
-    from vswitchctl.model.views.trace import Hop, Stage, TracedPath, TraceView
+lazy from vswitchctl.model.views.probe import ProbeResult
+lazy from vswitchctl.model.views.trace import Hop, Stage, TracedPath, TraceView
 
 COLUMNS: Final = ("", "BRIDGE", "TABLE", "FLOW", "FOR")
 

@@ -1,16 +1,12 @@
 """Condense many lines of a plan's traffic into one line for each destination."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.runtime.grouping import group_by
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.plan import TrafficChange
+lazy from vswitchctl.model.views.plan import TrafficChange
 
 MAX_ITEMS: Final = 5
 MAX_NARROW: Final = 2
@@ -113,7 +109,7 @@ def _merge_kinds(changes: Sequence[TrafficChange]) -> list[str]:
     plain = [change for change in changes if change.ports and not change.inside_port]
     if len({change.traffic for change in plain}) < 2:
         return list(map(_name_traffic, changes))
-    ports = sorted(chain.from_iterable(change.ports for change in plain), key=lambda port: port[1:])
+    ports = sorted((*change.ports for change in plain), key=lambda port: port[1:])
     items = []
     for protocol, own in group_by(ports, lambda port: port[1]).items():
         ranges = _merge_ranges((first, last) for _, _, first, last in own)

@@ -1,28 +1,32 @@
 """The `ui` command, which serves the web UI on the loopback address for the user that runs the command."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import socket
 import webbrowser
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import logging
+lazy import ssl
 
 import typer
+lazy import httpx
+lazy import uvicorn
 
 from vswitchctl.api_client.login import login_headers
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.errors import Conflict, NotFound, Unreachable, UserError
-
-if TYPE_CHECKING:
-    import httpx
-
-    from vswitchctl.api_client.remote import Remote
-    from vswitchctl.lab.lab import Lab
-
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.remote import Remote
+lazy from vswitchctl.http_server.tls import bind_tcp
+lazy from vswitchctl.lab.lab import API_SOCKET, Lab
+lazy from vswitchctl.runtime.sandbox import publish
+lazy from vswitchctl.web_ui import bundle
+lazy from vswitchctl.web_ui.failover import FailoverTransport
+lazy from vswitchctl.web_ui.files import BUILD_REMEDY, MISSING_FILES, is_built
+lazy from vswitchctl.web_ui.local import ONE_TIME_CODE_PATH, local_page
 
 CONNECT_TIMEOUT = 10.0
 READ_TIMEOUT = 3600.0
@@ -84,8 +88,6 @@ def ui(
     The command serves the web UI on the loopback address until you press Ctrl-C. The printed link contains
     the access key, so do not share the link.
     """
-    from vswitchctl.api_client.client import Client
-
     if build:
         _build_web_ui()
         return
@@ -99,9 +101,6 @@ def ui(
 
 def serve_lab_page(lab: Lab, port: int) -> None:
     """Serve the web UI of a lab until Ctrl-C. Requests go to any lab host whose daemon is running."""
-    from vswitchctl.lab.lab import API_SOCKET
-    from vswitchctl.web_ui.failover import FailoverTransport
-
     _require_built()
     machines = [lab.machine(host) for host in lab.plan.hosts]
 
@@ -127,8 +126,6 @@ def serve_lab_page(lab: Lab, port: int) -> None:
 
 
 def _build_web_ui() -> None:
-    from vswitchctl.web_ui import bundle
-
     try:
         bundle.install()
     except bundle.BuildError as error:
@@ -137,21 +134,12 @@ def _build_web_ui() -> None:
 
 
 def _require_built() -> None:
-    from vswitchctl.web_ui.files import BUILD_REMEDY, MISSING_FILES, is_built
-
     if not is_built():
         raise UserError(MISSING_FILES, BUILD_REMEDY)
 
 
 def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> None:
     """Serve the web UI of a daemon until Ctrl-C. Raise Conflict if the port is in use."""
-    import logging
-
-    import uvicorn
-
-    from vswitchctl.runtime.sandbox import publish
-    from vswitchctl.web_ui.local import ONE_TIME_CODE_PATH, local_page
-
     # API requests need `key`. The browser that is opened below gets it in exchange for the one-time `code`.
     key = secrets.token_urlsafe(24)
     code = secrets.token_urlsafe(24)
@@ -176,8 +164,6 @@ def _serve(daemon: httpx.AsyncClient, port: int, open_browser: bool = False) -> 
 
 def _listen(port: int) -> socket.socket:
     """Listen on a port of the loopback address, or on the first free one. Raise Conflict."""
-    from vswitchctl.http_server.tls import bind_tcp
-
     for candidate in [port] if port else range(FIRST_PORT, 65536):
         with suppress(UserError):
             return bind_tcp(f"127.0.0.1:{candidate}")
@@ -187,8 +173,6 @@ def _listen(port: int) -> socket.socket:
 
 
 def _local_http_client(transport: httpx.AsyncBaseTransport) -> httpx.AsyncClient:
-    import httpx
-
     timeout = httpx.Timeout(CONNECT_TIMEOUT, read=READ_TIMEOUT)
     return httpx.AsyncClient(
         transport=transport, base_url="http://vswitchctl", headers=login_headers(), timeout=timeout
@@ -197,10 +181,6 @@ def _local_http_client(transport: httpx.AsyncBaseTransport) -> httpx.AsyncClient
 
 def _create_http_client(address: Path | Remote) -> httpx.AsyncClient:
     """Create an HTTP client for the daemon. Raise UserError if the URL, token or CA file is invalid."""
-    import ssl
-
-    import httpx
-
     timeout = httpx.Timeout(CONNECT_TIMEOUT, read=READ_TIMEOUT)
     if isinstance(address, Path):
         transport = httpx.AsyncHTTPTransport(

@@ -1,15 +1,10 @@
 """Tell the user whose changes a file would undo."""
 
-from __future__ import annotations
-
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.plan import PlanView, UndoneGeneration
+lazy from vswitchctl.model.views.plan import PlanView, UndoneGeneration
 
 
 def print_undone(plan: PlanView, *, err: bool = False) -> None:

@@ -5,8 +5,6 @@ Usage: python -m vswitchctl.cli.uninstall STEP...
 If a step fails, the remaining steps still run, and the exit code is 1.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable
@@ -23,6 +21,7 @@ from vswitchctl.drivers.processes.embedded import Embedded
 from vswitchctl.errors import ApplyError, UserError, VswitchctlError
 from vswitchctl.model.state.host_device import host_port
 from vswitchctl.settings import Settings
+lazy from vswitchctl.daemon import cleanup
 
 
 def warn_about_cluster(settings: Settings) -> None:
@@ -83,9 +82,6 @@ def leave_cluster(settings: Settings) -> None:
 
 
 def delete_networks(settings: Settings) -> None:
-    # Import `cleanup` only when it is needed, because the import is slow.
-    from vswitchctl.daemon import cleanup
-
     failures = cleanup.delete_networks(settings)
     if failures:
         raise ApplyError(f"cannot delete all devices: {'; '.join(failures)}")

@@ -1,9 +1,7 @@
 """The `verify` command, which checks reachability with Open vSwitch traces and optionally real packets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,11 +11,15 @@ from vswitchctl.cli.common.output import error_line, print_json, progress, warni
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.flow_query import DEFAULT_TRACE_LIMIT
 from vswitchctl.runtime.plurals import counted
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.objects import InterfaceView
-    from vswitchctl.model.views.verify import VerifyRequest, VerifyView
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.cli.plan_text import first_lines
+lazy from vswitchctl.cli.verify_probe import probe_differences
+lazy from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
+lazy from vswitchctl.cli.verify_vms import add_vm_probes, list_cases
+lazy from vswitchctl.diagnostics.verification.expectations import Expectations
+lazy from vswitchctl.model.views.doctor import FindingView
+lazy from vswitchctl.model.views.objects import InterfaceView
+lazy from vswitchctl.model.views.verify import VerifyRequest, VerifyView
 
 MAX_DIFFERENCES = 40
 
@@ -77,10 +79,6 @@ def verify(
     result is not proven, because a host cannot be queried or a bridge has flows or groups of another program
     or of a third-party app.
     """
-    from vswitchctl.cli.plan_text import first_lines
-    from vswitchctl.cli.verify_text import blocked_line, difference_line, print_view
-    from vswitchctl.model.views.verify import VerifyRequest
-
     if vms and not probe:
         raise UserError("--vms works only together with --probe", "add --probe")
     request = VerifyRequest(topology=name, source=source, to=to, limit=limit)
@@ -138,8 +136,6 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 
     The messages come from `vswitchctl doctor`, because a packet trace shows only the mirror's output port.
     """
-    from vswitchctl.model.views.doctor import FindingView
-
     return [
         f"{finding.found}. {finding.remedy}"
         for finding in client.list("/doctor", FindingView)
@@ -150,11 +146,6 @@ def _mirror_lines(client: Client, view: VerifyView) -> list[str]:
 def _add_probe_results(
     ctx: typer.Context, client: Client, view: VerifyView, request: VerifyRequest, vms: bool
 ) -> VerifyView:
-    from vswitchctl.cli.verify_probe import probe_differences
-    from vswitchctl.cli.verify_vms import add_vm_probes, list_cases
-    from vswitchctl.diagnostics.verification.expectations import Expectations
-    from vswitchctl.model.views.objects import InterfaceView
-
     # The document lacks the VMs that join a network by name.
     matrix = Expectations(client.topology(view.topology).document)
     with client.tolerating_missing_hosts():

@@ -1,10 +1,8 @@
 """Format the output of `verify`: reachability matrices, unexpected results and tenant isolation."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from vswitchctl.cli.common.output import print_table, print_text
 from vswitchctl.cli.plan_text import first_lines
@@ -14,19 +12,17 @@ from vswitchctl.model.identifiers import split_end
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.topology.queries.traffic_classes import WAY_WORDS, Addressing
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.verify import (
-        AssertionView,
-        BlockedView,
-        CellView,
-        DifferenceView,
-        IsolationView,
-        ProbeView,
-        ProtectionsView,
-        TrafficView,
-        VerifyView,
-    )
+lazy from vswitchctl.model.views.verify import (
+    AssertionView,
+    BlockedView,
+    CellView,
+    DifferenceView,
+    IsolationView,
+    ProbeView,
+    ProtectionsView,
+    TrafficView,
+    VerifyView,
+)
 
 # The symbols in a cell of the matrix, which say how much of the traffic reaches the destination.
 ALL = "✓"

@@ -1,7 +1,5 @@
 """The option `verify --probe --vms`, which sends a probe for the allowed traffic from and to VMs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product

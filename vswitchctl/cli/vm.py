@@ -1,10 +1,11 @@
 """The `vm` commands, which list the VMs, choose their addresses, and attach, detach or release their NICs."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Annotated
 
 import typer
+lazy from pydantic import ValidationError
+lazy from rich.text import Text
 
 from vswitchctl.api_client.client import quote_name
 from vswitchctl.cli.common import complete, context
@@ -23,16 +24,11 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.warning_kinds import group_by_kind, one_line
 from vswitchctl.shell_words import shell_command
+lazy from vswitchctl.model.views.health import HealthView
+lazy from vswitchctl.model.views.recovery import ReleaseView
+lazy from vswitchctl.model.views.vms import LibvirtNetworkView, NicRequest, NicView, VmView
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from rich.text import Text
-
-    from vswitchctl.model.views.health import HealthView
-    from vswitchctl.model.views.vms import NicView, VmView
-
-    NicHealth = Mapping[tuple[str, str, str], HealthView]
+type NicHealth = Mapping[tuple[str, str, str], HealthView]
 
 VM_COLUMNS = ("DOMAIN", "STATE", "NIC", "TAP", "BRIDGE", "NETWORK", "STATUS", "HEALTH", "ADDRESSES", "ENTITY")
 NETWORK_COLUMNS = ("NAME", "ACTIVE", "FORWARD", "BRIDGE", "KIND", "PORT GROUPS", "TOPOLOGY")
@@ -73,9 +69,6 @@ def list_vms(
     json: JsonOption = False,
 ) -> None:
     """List the VMs and their NICs, with network, status, health and addresses."""
-    from vswitchctl.model.views.health import HealthView
-    from vswitchctl.model.views.vms import VmView
-
     with context.client(ctx) as client:
         views = client.list("/vms", VmView)
         reports = () if json else client.list("/health", HealthView, kind="vm-interface")
@@ -115,8 +108,6 @@ def _nic_cells(nic: NicView, report: HealthView | None) -> Sequence[str | Text]:
 
 
 def _print_reasons(views: Sequence[VmView], verbose: bool) -> None:
-    from rich.text import Text
-
     terminal = console()
     nics = []
     for view in views:
@@ -152,8 +143,6 @@ def networks(ctx: typer.Context, host: complete.HostOption = None, json: JsonOpt
 
     The list includes the Linux bridges that belong neither to libvirt nor to a topology.
     """
-    from vswitchctl.model.views.vms import LibvirtNetworkView
-
     with context.client(ctx) as client:
         views = client.list("/vms:networks", LibvirtNetworkView)
     if json:
@@ -189,10 +178,6 @@ def attach(
     json: JsonOption = False,
 ) -> None:
     """Attach a NIC to a running VM. The NIC is connected to the bridge that its topology declares."""
-    from pydantic import ValidationError
-
-    from vswitchctl.model.views.vms import NicRequest
-
     virsh = shell_command("virsh attach-interface", domain, "network", mac, model=model, persistent=True)
     _refuse_name(mac, f"to connect the VM to a network of that name, use: {virsh}")
     try:
@@ -236,8 +221,6 @@ def release(ctx: typer.Context, domain: DomainArgument, json: JsonOption = False
 
     If you give a MAC address instead of a VM, the addresses that are reserved for it become free.
     """
-    from vswitchctl.model.views.recovery import ReleaseView
-
     with context.client(ctx) as client:
         view = client.one("POST", f"/vms/{quote_name(domain)}/release", ReleaseView)
     if json:

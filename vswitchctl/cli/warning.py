@@ -1,10 +1,9 @@
 """The `warning` commands, which list the warnings of the site, accept one, and withdraw an acceptance."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from pydantic import ValidationError
 
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
@@ -15,9 +14,12 @@ from vswitchctl.cli.common.output import (
     warn_of_missing_hosts,
 )
 from vswitchctl.errors import UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.accepted_warnings import StandingWarningsView, StandingWarningView
+lazy from vswitchctl.model.views.accepted_warnings import (
+    AcceptRequest,
+    StandingWarningsView,
+    StandingWarningView,
+    WarningSelection,
+)
 
 COLUMNS = ("CODE", "OBJECT", "STATE", "WARNING")
 
@@ -45,8 +47,6 @@ def list_warnings(ctx: typer.Context, json: JsonOption = False) -> None:
     A 'changed' warning is shown again, because it is worse, or about something else. An 'absent' one is
     accepted, but does not occur now.
     """
-    from vswitchctl.model.views.accepted_warnings import StandingWarningsView
-
     with context.client(ctx) as client:
         view = client.one("GET", "/warnings", StandingWarningsView)
     if json:
@@ -99,10 +99,6 @@ def withdraw(
 
 
 def _send(ctx: typer.Context, action: str, code: str, **fields: str | None) -> StandingWarningsView:
-    from pydantic import ValidationError
-
-    from vswitchctl.model.views.accepted_warnings import AcceptRequest, StandingWarningsView, WarningSelection
-
     fields["code"] = code.replace(" ", "-")  # `status` prints a code as words.
     try:
         body = (AcceptRequest if action == "accept" else WarningSelection).model_validate(fields)

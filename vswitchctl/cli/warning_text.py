@@ -3,19 +3,14 @@
 `apply` gets its plan as plain JSON, so this module uses only the fields of a view, and not its methods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from vswitchctl.model.warning_kinds import NOTE_CODES, group_by_kind, one_line, rank, warning_line
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.entities import DocumentFindingView
-    from vswitchctl.model.views.plan import PlanView
-    from vswitchctl.model.views.status import StatusView
-    from vswitchctl.model.views.warnings import WarningView
-    from vswitchctl.topology.document import Finding
+lazy from vswitchctl.model.views.entities import DocumentFindingView
+lazy from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.model.views.status import StatusView
+lazy from vswitchctl.model.views.warnings import WarningView
+lazy from vswitchctl.topology.document import Finding
 
 
 def new_warnings(view: PlanView, document: object = None, *, verbose: bool = False) -> list[str]:

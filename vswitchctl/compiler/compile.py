@@ -4,13 +4,11 @@ The compiler is pure, so the same input gives byte-identical output. After a cha
 the steps whose inputs have changed. docs/design/compiler.md explains the design.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
 from itertools import chain
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from vswitchctl.compiler.cache import Cache, SameObjects, Step, Value, step
 from vswitchctl.compiler.feature_hooks import Collected
@@ -50,9 +48,6 @@ from vswitchctl.model.switch import Switch
 from vswitchctl.pipeline.app import App, MeterApp
 from vswitchctl.runtime.memo import clear_function_caches
 from vswitchctl.topology.layout_and_policy import only_policy, without_policy
-
-T = TypeVar("T")
-State = TypeVar("State", NetlinkState, OvsState)
 
 COMPILATIONS_PER_CLEARING: Final = 1000
 """The function caches are emptied at this interval. The next compilation is slower, because it fills them."""
@@ -142,7 +137,7 @@ class TopologyCompiler:
         self._cache = _create_cache(apps)
         self._flows: dict[str, FlowCompiler] = {}
 
-    def evaluate(self, value: Value[T], stored: Stored, facts: Facts) -> T:
+    def evaluate[T](self, value: Value[T], stored: Stored, facts: Facts) -> T:
         """Return the result of one compile step. A later call of `compile` reuses the cached result."""
         self._cache.set(LAYOUT, without_policy(stored.topology))
         self._cache.set(POLICY, only_policy(stored.topology))
@@ -298,7 +293,7 @@ def _chain_owners(maps: Iterable[Mapping[int, Owner]]) -> Mapping[int, Owner]:
     return ChainMap(*maps)  # type: ignore[arg-type]  # read-only
 
 
-def _merge_device_states(kind: Callable[[], State], *parts: State) -> State:
+def _merge_device_states[State: (NetlinkState, OvsState)](kind: Callable[[], State], *parts: State) -> State:
     """Merge the kernel devices, or the Open vSwitch bridges and ports, of several topologies.
 
     Each device must belong to only one topology.

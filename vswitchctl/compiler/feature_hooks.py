@@ -6,13 +6,11 @@ Most hooks are compile steps, which are cached functions (see `cache.py`). A ste
 inputs and the results of other steps. These dependencies determine the order in which the steps run.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from vswitchctl.compiler.cache import Value
 from vswitchctl.compiler.wiring_builder import UplinkAttachment, WiringBuilder
@@ -21,10 +19,6 @@ from vswitchctl.feature import Hooks, load_hooks
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey, Remark, VethState
 from vswitchctl.model.switch import Membership, Switch, SwitchNetwork
 from vswitchctl.runtime.memo import refuse_hidden_inputs
-
-T = TypeVar("T")
-Key = TypeVar("Key")
-Draft = TypeVar("Draft")
 
 Memberships = defaultdict[tuple[str, str], list[Membership]]
 """The networks that each bridge port carries.
@@ -37,7 +31,7 @@ SwitchNetworks = dict[tuple[str, str], SwitchNetwork]
 
 
 @dataclass(frozen=True)
-class Amendment(Generic[Draft]):
+class Amendment[Draft]:
     """A hook that lets a feature modify an intermediate compiler result, for example to add a port.
 
     `apply` is the function that makes the change. It receives the result to modify and the output of the
@@ -134,7 +128,7 @@ class CompileHooks(Hooks):
     """
 
 
-class Collected(Value[dict[Key, T]]):
+class Collected[Key, T](Value[dict[Key, T]]):
     """A compile step that gathers data from all features, such as NAT and DHCP, into one dict.
 
     The function `select` picks the hooks to run for each feature. Each key in the dict must come from only
@@ -160,10 +154,12 @@ class Collected(Value[dict[Key, T]]):
         return by_key, tuple(steps.values())
 
 
-Amendments = Mapping[Amendment[Draft], Any]
+type Amendments[Draft] = Mapping[Amendment[Draft], Any]
 
 
-def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]) -> Value[Amendments[Draft]]:
+def collect_amendments[Draft](
+    select: Callable[[CompileHooks], Amendment[Draft] | None],
+) -> Value[Amendments[Draft]]:
     """Return a compile step that collects the selected `Amendment` hook from every feature."""
 
     def data_step(_feature: str, hooks: CompileHooks) -> dict[Amendment[Draft], Value[Any]]:
@@ -173,7 +169,7 @@ def collect_amendments(select: Callable[[CompileHooks], Amendment[Draft] | None]
     return Collected(data_step)
 
 
-def amend(draft: Draft, amendments: Amendments[Draft]) -> None:
+def amend[Draft](draft: Draft, amendments: Amendments[Draft]) -> None:
     """Let each feature modify the intermediate compiler result `draft`, for example to add ports."""
     for amendment in sorted(amendments, key=attrgetter("order")):
         amendment.apply(draft, amendments[amendment])

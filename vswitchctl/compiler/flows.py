@@ -1,7 +1,5 @@
 """Compile the flows of one bridge incrementally. An OpenFlow app runs only if its inputs have changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import fields
 from itertools import filterfalse

@@ -4,18 +4,11 @@ Afterwards, `gc.freeze` exempts the new objects from later collections. `daemon/
 reference cycles among them.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 from functools import wraps
 from threading import Lock
 from time import process_time
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
-
 
 MIN_OBJECTS_TO_FREEZE = 10_000
 """If a function creates at least this many objects, they are excluded from garbage collection.
@@ -73,7 +66,7 @@ def watch_freezes(watcher: Callable[[], None] | None) -> None:
     _PAUSE.after_freeze = watcher
 
 
-def without_collecting(function: Callable[P, T]) -> Callable[P, T]:
+def without_collecting[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Decorate a function so that Python's garbage collector is paused while the function runs.
 
     Use this decorator if a function creates about a million long-lived objects without reference cycles. It

@@ -1,7 +1,5 @@
 """Collect the addresses that neither the routers behind this host nor its DNS rules may reach."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import ip_interface, ip_network
 

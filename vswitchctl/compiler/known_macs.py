@@ -1,7 +1,5 @@
 """Compile the static tables that map each declared MAC and IP address to a bridge port."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, repeat
@@ -152,9 +150,9 @@ def _sent_on_other_paths(bridge: str, view: _NetworkView, numbers: PortNumbers) 
 
 
 def _merge(tables: Sequence[MacTable]) -> MacTable:
-    macs = chain.from_iterable(table.macs for table in tables)
-    addresses = chain.from_iterable(table.addresses for table in tables)
-    sent_on = chain.from_iterable(table.sent_on for table in tables)
+    macs = (*table.macs for table in tables)
+    addresses = (*table.addresses for table in tables)
+    sent_on = (*table.sent_on for table in tables)
     return MacTable(
         tuple(sorted(macs, key=attrgetter("tag", "mac"))),
         tuple(sorted(addresses, key=attrgetter("tag", "version", "address"))),

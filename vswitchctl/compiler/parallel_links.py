@@ -4,8 +4,6 @@ Its ports are known by the name of the neighbour, so flooding, learning and the 
 there are others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.compiler.cache import step

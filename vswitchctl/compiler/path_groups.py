@@ -1,7 +1,5 @@
 """Compile the groups with which each bridge shares the traffic to declared endpoints among equal paths."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

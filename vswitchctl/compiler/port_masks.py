@@ -1,7 +1,5 @@
 """Convert the port ranges of ACL rules to the value and mask pairs that OpenFlow can match."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 PORT_COUNT = 0x10000

@@ -1,7 +1,5 @@
 """Build the description of each bridge (`Switch`) from which the OpenFlow apps generate flows."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Keep the certificate of a single host valid. The hosts of a cluster get theirs from `membership`."""
 
-from __future__ import annotations
-
 import logging
 from typing import Final
 
@@ -9,6 +7,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.pki.directory import Directory
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.settings import Settings
+lazy from vswitchctl.pki.renewal import renew_if_due
 
 LOG = logging.getLogger(__name__)
 
@@ -33,8 +32,6 @@ class CertificateRenewal(Worker):
 
 
 def _renew(pki: Directory) -> None:
-    from vswitchctl.pki.renewal import renew_if_due  # A host without a CA need not load `cryptography`.
-
     try:
         expires = renew_if_due(pki)
     except (UserError, OSError) as error:  # `doctor` warns if this lasts until the certificate's last month.

@@ -1,7 +1,5 @@
 """Delete this host's networks, even if Open vSwitch or libvirt's library is no longer installed."""
 
-from __future__ import annotations
-
 import importlib
 from contextlib import ExitStack, closing
 
@@ -25,6 +23,12 @@ from vswitchctl.pipeline.app import load_apps
 from vswitchctl.reconcile.device_diff import plan_wiring
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import Settings
+lazy from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
+lazy from vswitchctl.daemon.switch import Switch
+lazy from vswitchctl.drivers.libvirt import LibvirtDriver
+lazy from vswitchctl.features.libvirt_networks.definitions import remove_own_networks
+lazy from vswitchctl.reconcile.host_protection import foreign_devices
+lazy from vswitchctl.reconcile.remote.switches import ReadOnlyIntentStore
 
 SWITCH_TIMEOUT = scaled(60.0)
 """The timeout in seconds for ovs-vswitchd to release the devices of deleted ports."""
@@ -107,12 +111,6 @@ def _can_load_libvirt() -> bool:
 
 def _delete_with_loop(settings: Settings) -> list[str]:
     """Run the reconcile loop without topologies, so that it deletes everything that vswitchctl owns."""
-    # These imports are local because they need the libvirt library, which may not be installed.
-    from vswitchctl.daemon.loop_setup import ChangeNotifier, create_loop
-    from vswitchctl.daemon.switch import Switch
-    from vswitchctl.features.libvirt_networks.definitions import remove_own_networks
-    from vswitchctl.reconcile.remote.switches import ReadOnlyIntentStore
-
     with ExitStack() as stack:
         stack.enter_context(single_instance())
         switch = stack.enter_context(closing(Switch(settings, served=False)))
@@ -168,10 +166,6 @@ def _delete_libvirt_networks(settings: Settings) -> ForeignDevices:
 
     Return the remaining bridges and TAP devices, which still need their packet filters.
     """
-    from vswitchctl.drivers.libvirt import LibvirtDriver
-    from vswitchctl.features.libvirt_networks.definitions import remove_own_networks
-    from vswitchctl.reconcile.host_protection import foreign_devices
-
     with closing(LibvirtDriver(settings.libvirts)) as driver:
         remove_own_networks(driver)
         return foreign_devices(networks={}, domains=driver.read(), uplinks={}, has_all_uplinks=True)

@@ -5,8 +5,6 @@ moment would stay for ever. A full collection frees them, but stops all threads 
 therefore runs only after the heap has grown, and waits for the daemon to be idle.
 """
 
-from __future__ import annotations
-
 import gc
 import time
 from collections.abc import Callable

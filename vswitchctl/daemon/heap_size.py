@@ -1,7 +1,5 @@
 """Estimate how much memory the daemon's objects use, without the free memory between them."""
 
-from __future__ import annotations
-
 import ctypes
 import sys
 from typing import Final

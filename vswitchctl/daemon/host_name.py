@@ -4,8 +4,6 @@ The database refers to a host by its name. A host therefore saves its name, and 
 a topology or belongs to a cluster. If the user sets another name, the topologies follow.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 
@@ -22,6 +20,7 @@ from vswitchctl.intent.reports.former_names import (
 from vswitchctl.intent.topologies.tables import HOST, MEMBER, TOPOLOGY
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.settings import HOST_NAME_FILE, SavedName, Settings
+lazy from vswitchctl.hosts.membership.store import RosterStore
 
 LOG = logging.getLogger(__name__)
 
@@ -72,8 +71,6 @@ def settle_name(settings: Settings, *, is_standalone: bool) -> Settings:
 
 def _is_alone_in_cluster(settings: Settings) -> bool:
     """Check whether this host is the only one of its cluster, as it is after `cluster init`."""
-    from vswitchctl.hosts.membership.store import RosterStore  # A normal start does not wait for this import.
-
     store = RosterStore(settings)
     return IntentServer(settings).clustered and store.exists() and set(store.read().hosts) == {settings.host}
 

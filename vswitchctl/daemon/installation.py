@@ -3,8 +3,6 @@
 The Debian package installs the same files at the same paths, so it can later take them over.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

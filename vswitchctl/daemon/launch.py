@@ -4,8 +4,6 @@ The commands control the systemd service if it is installed. Otherwise they star
 databases and Open vSwitch directly.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -30,6 +28,12 @@ from vswitchctl.drivers.processes.supervisor_process import start_supervisor, st
 from vswitchctl.errors import Conflict, UserError, VswitchctlError
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import BACKUPS_DIRECTORY, PREFIX, Settings, answers
+lazy from vswitchctl.daemon.cleanup import delete_networks
+lazy from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
+lazy from vswitchctl.drivers.netlink import NetlinkDriver
+lazy from vswitchctl.drivers.through_host.held_copy import release_copies
+lazy from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
+lazy from vswitchctl.reconcile.purge import delete_feature_files
 
 EXIT_TIMEOUT = scaled(30.0)
 """The timeout in seconds for a daemon to exit after its start has failed."""
@@ -329,9 +333,6 @@ def down(settings: Settings, purge: bool, report: Report, tell: Report = _ignore
 def release_exit_table() -> None:
     """End the processes that protect vswitchctl's nftables tables from `flush ruleset`."""
     if _has_netfilter_client():
-        # This import is local because pyroute2 loads slowly.
-        from vswitchctl.drivers.through_host.held_copy import release_copies
-
         release_copies()
 
 
@@ -349,12 +350,6 @@ def _purge_networks(settings: Settings, report: Report, tell: Report) -> None:
     """Delete the networks, and the files that describe their state."""
     report("networks")
     require_network_capabilities("delete the networks and the stored state")
-    # These imports are local because they take a second and only a purge needs them.
-    from vswitchctl.daemon.cleanup import delete_networks
-    from vswitchctl.daemon.switch import DELETED_FLOW_COUNTERS_FILE
-    from vswitchctl.reconcile.holder_file import HOLDERS_DIRECTORY
-    from vswitchctl.reconcile.purge import delete_feature_files
-
     for reason in delete_networks(settings):
         report(f"left as it is: {reason}")
         tell(f"Left unchanged: {reason}")
@@ -418,9 +413,6 @@ def _seal_kernel_ports() -> None:
     Without Open vSwitch, the kernel would deliver these frames to the host's IP stack.
     """
     if Path("/sys/class/net/ovs-system").exists():
-        # This import is local because it is slow and only this function needs it.
-        from vswitchctl.drivers.netlink import NetlinkDriver
-
         with closing(NetlinkDriver()) as netlink:
             netlink.seal_kernel_ports()
 

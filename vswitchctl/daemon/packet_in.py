@@ -1,7 +1,5 @@
 """Dispatch each packet-in to the OpenFlow app that requested it, or to the ACL log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from vswitchctl.pipeline.app import App

@@ -1,7 +1,5 @@
 """Configure the daemon's memory allocator, garbage collector, thread switching and stack dumps."""
 
-from __future__ import annotations
-
 import ctypes
 import faulthandler
 import gc

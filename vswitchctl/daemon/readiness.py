@@ -1,7 +1,5 @@
 """Tell `vswitchctl up` or systemd that the daemon is ready."""
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Make the daemon of this host accept remote users, and describe how they reach it."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Find, start and stop the systemd service that runs the daemon."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 The daemon imports this module only after the reconcile loop has started.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial

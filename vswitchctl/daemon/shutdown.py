@@ -1,7 +1,5 @@
 """Tell a shutdown of the machine from a restart of the daemon, because only a shutdown moves gateways."""
 
-from __future__ import annotations
-
 import logging
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Refuse a second daemon on the same host."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Find what would keep a new daemon from starting, while the old one still runs."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -3,8 +3,6 @@
 Reading 100,000 flows takes almost a second, so it runs in parallel with the rest of the startup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from threading import Lock

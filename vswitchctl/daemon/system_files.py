@@ -3,8 +3,6 @@
 scripts/package and `vswitchctl service install` both install this list. See docs/design/package.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final

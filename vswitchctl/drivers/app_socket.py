@@ -1,14 +1,12 @@
 """Ask `app run` what it has recorded. No question runs the code of an app."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket
 import time
 from collections.abc import Hashable
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pydantic import TypeAdapter
 
@@ -19,10 +17,8 @@ from vswitchctl.runtime.socket_peer import peer_uid
 
 MAX_REPLY_BYTES = 64 << 20
 
-T = TypeVar("T")
 
-
-def ask_app(controller: str, kind: type[T], subject: str, *arguments: object) -> T:
+def ask_app[T](controller: str, kind: type[T], subject: str, *arguments: object) -> T:
     """Raise ConnectionRefusedError unless `app run` has this address, and else OSError or ValueError."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(TIMEOUT)
@@ -34,7 +30,7 @@ def ask_app(controller: str, kind: type[T], subject: str, *arguments: object) ->
         return _exchange(connection, kind, [subject, *arguments])
 
 
-def ask_child(name: bytes, kind: type[T], subject: str) -> T:
+def ask_child[T](name: bytes, kind: type[T], subject: str) -> T:
     """Ask on the abstract socket that this process has passed to `app run`."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(TIMEOUT)
@@ -44,7 +40,7 @@ def ask_child(name: bytes, kind: type[T], subject: str) -> T:
         return _exchange(connection, kind, [subject])
 
 
-def _exchange(connection: socket.socket, kind: type[T], question: list[object]) -> T:
+def _exchange[T](connection: socket.socket, kind: type[T], question: list[object]) -> T:
     deadline = time.monotonic() + TIMEOUT
     connection.sendall(json.dumps(question).encode() + b"\n")
     reply = bytearray()

@@ -1,7 +1,5 @@
 """Find out whether AppArmor confines a program that vswitchctl runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -7,8 +7,6 @@
   bridge.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from pathlib import Path

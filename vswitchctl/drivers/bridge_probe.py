@@ -1,7 +1,5 @@
 """Test whether a Linux bridge forwards IP packets, which the host's firewall can prevent."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

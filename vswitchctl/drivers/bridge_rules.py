@@ -1,7 +1,5 @@
 """Find the firewall rules that depend on a Linux bridge's ports: ebtables, nftables and `physdev`."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Read the capabilities of this process. In a container, even root lacks most of them (capabilities(7))."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

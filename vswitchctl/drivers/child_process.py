@@ -1,7 +1,5 @@
 """Start and end the processes of the Python client. As a program, the module ends those with a mark."""
 
-from __future__ import annotations
-
 import io
 import os
 import secrets

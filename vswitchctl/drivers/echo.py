@@ -1,7 +1,5 @@
 """Ping addresses, and measure the path MTU with ICMP echo requests that must not be fragmented."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import socket

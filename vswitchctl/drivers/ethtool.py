@@ -1,7 +1,5 @@
 """Read and set the checksum offload of a device. The functions raise OSError."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import struct

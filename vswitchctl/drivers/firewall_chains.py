@@ -1,7 +1,5 @@
 """Find the base chains of nftables and iptables that drop packets. The format is in libnftables-json(5)."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

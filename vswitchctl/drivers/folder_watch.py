@@ -1,7 +1,5 @@
 """Call a function when the files of a folder change."""
 
-from __future__ import annotations
-
 import os
 import select
 import threading

@@ -1,7 +1,5 @@
 """Repeat a write that failed because of its disk, and explain such a failure of a database server."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

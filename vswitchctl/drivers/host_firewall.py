@@ -4,8 +4,6 @@ A firewall counts only while it is turned on, because it is recognised by the ta
 loaded. vswitchctl never changes these rules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

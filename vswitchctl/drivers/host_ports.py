@@ -3,8 +3,6 @@
 The module uses sysfs instead of netlink, so that CLI commands start quickly.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Wrap inotify(7). The calls raise OSError on failure."""
 
-from __future__ import annotations
-
 import os
 import struct
 from collections.abc import Iterator

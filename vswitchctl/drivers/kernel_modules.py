@@ -1,7 +1,5 @@
 """Check whether the kernel has a module, without loading it."""
 
-from __future__ import annotations
-
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -24,7 +22,7 @@ def _is_loadable(module: str, root: Path) -> bool:
         is_locked = (sysctls / "modules_disabled").read_text().strip() == "1"
         command = [(sysctls / "modprobe").read_text().strip(), "--use-blacklist", "--show-depends", module]
         plan = subprocess.run(command, capture_output=True, text=True, timeout=MODPROBE_TIMEOUT, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return False  # Treat the kernel module as missing if modprobe fails.
     # A blacklisted kernel module cannot be loaded, and modprobe prints nothing for it.
     # An 'install' line means that modprobe would run a custom command and not load the module.

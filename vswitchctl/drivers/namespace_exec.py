@@ -3,8 +3,6 @@
 The module's arguments are NAMESPACE RESOLV_CONF [HOSTS_LINE...] -- COMMAND...
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Run code in a named network namespace. A socket stays in the namespace in which it was opened."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading
@@ -10,7 +8,6 @@ from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TypeVar
 
 from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
@@ -18,7 +15,6 @@ from vswitchctl.errors import UserError
 NETNS_DIR = Path("/run/netns")
 """The directory that contains the named network namespaces (see ip-netns(8))."""
 
-Result = TypeVar("Result")
 
 _PATHS = ContextVar[Mapping[str, Path] | None]("the namespaces that replace the named ones", default=None)
 
@@ -44,7 +40,7 @@ def open_namespace(name: str) -> int:
     return os.open(paths.get(name, NETNS_DIR / name), os.O_RDONLY | os.O_CLOEXEC)
 
 
-def run_in_thread(action: Callable[[], Result]) -> Result:
+def run_in_thread[Result](action: Callable[[], Result]) -> Result:
     """Call the action in a new thread, and return its result or raise its error.
 
     The thread starts in the caller's network namespace. The action may enter another namespace, because the
@@ -64,7 +60,7 @@ def run_in_thread(action: Callable[[], Result]) -> Result:
     return outcome.result()
 
 
-def run_in_namespace(namespace: str, action: Callable[[], Result]) -> Result:
+def run_in_namespace[Result](namespace: str, action: Callable[[], Result]) -> Result:
     """Call the action in a new thread that has entered a named network namespace. Raises OSError."""
     descriptor = open_namespace(namespace)
 
@@ -136,7 +132,7 @@ def _enter_and_compare(pid: int, namespace: str) -> bool:
     try:
         enter(namespace)
         return Path("/proc/thread-self/net/dev").samefile(f"/proc/{pid}/net/dev")
-    except (UserError, FileNotFoundError, ProcessLookupError):  # The namespace or process no longer exists.
+    except UserError, FileNotFoundError, ProcessLookupError:  # The namespace or process no longer exists.
         return False
     except OSError as error:
         # EINVAL means that the file in /run/netns is not a mounted network namespace.

@@ -1,7 +1,5 @@
 """Read how the host's network configuration treats the port of a shared NIC."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -54,6 +52,6 @@ def find_misnaming_file(port: str, directories: Iterable[str] = NETPLAN) -> Path
 def _read_ethernets(file: Path) -> Iterator[tuple[object, dict[object, object]]]:
     try:
         ethernets = yaml.safe_load(file.read_bytes())["network"]["ethernets"].items()
-    except (OSError, ValueError, yaml.YAMLError, LookupError, TypeError, AttributeError):
+    except OSError, ValueError, yaml.YAMLError, LookupError, TypeError, AttributeError:
         return  # The file has no such section, or netplan refuses it too.
     yield from ((name, settings) for name, settings in ethernets if isinstance(settings, dict))

@@ -1,7 +1,5 @@
 """Test whether a TCP port of another host accepts connections."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Read and set the DNS servers of one device in systemd-resolved. See resolvectl(1)."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from pathlib import Path

@@ -1,27 +1,22 @@
 """Keep a small piece of state in a JSON file, so that it outlasts the process that wrote it."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any
+
+lazy from pydantic import TypeAdapter
 
 from vswitchctl import durable
 from vswitchctl.drivers.full_disk import RetriedWrite
 from vswitchctl.pki.private_file import write_private
 
-if TYPE_CHECKING:
-    from pydantic import TypeAdapter
-
 LOG = logging.getLogger(__name__)
 
-Model = TypeVar("Model")
 
-
-class SavedModel(Generic[Model]):
+class SavedModel[Model]:
     """A private file that is replaced atomically, and that exists only while its content is not empty.
 
     `model` is any type that pydantic can validate, and `consequence` says what is lost without the file.
@@ -44,7 +39,7 @@ class SavedModel(Generic[Model]):
             return self._decode(self.path.read_bytes())
         except FileNotFoundError:
             return None
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             _warn_once(self.path, self._consequence, "the file is damaged")
             return None
 
@@ -80,7 +75,7 @@ class SavedModel(Generic[Model]):
         return _adapter(self._model).dump_json(content)
 
 
-class PlainSavedModel(SavedModel[Model]):
+class PlainSavedModel[Model](SavedModel[Model]):
     """A file that the keeper of dnsmasq uses, which stays small by not importing pydantic.
 
     `model` is a function that converts the parsed JSON, and raises ValueError or TypeError if it cannot.
@@ -95,8 +90,6 @@ class PlainSavedModel(SavedModel[Model]):
 
 @cache
 def _adapter(model: Any) -> TypeAdapter[Any]:
-    from pydantic import TypeAdapter  # See `PlainSavedModel`.
-
     return TypeAdapter(model)
 
 

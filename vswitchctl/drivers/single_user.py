@@ -4,8 +4,6 @@ tcpdump, dnsmasq and many servers exit if they cannot change their user, and tcp
 A seccomp filter therefore makes these calls succeed without an effect.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from typing import Final

@@ -1,7 +1,5 @@
 """Enlarge the buffers of a socket as far as this process may."""
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

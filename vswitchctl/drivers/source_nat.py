@@ -1,7 +1,5 @@
 """Check whether the host's firewall translates the packets of a subnet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from ipaddress import ip_network

@@ -1,7 +1,5 @@
 """Wraps the system calls that Python 3.11, or some builds of Python, lack. Each function raises OSError."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

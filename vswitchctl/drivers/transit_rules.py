@@ -3,8 +3,6 @@
 A rule can select a VM through a set, a mark or a device pattern, so its conditions are not interpreted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Any, Final

@@ -13,8 +13,6 @@ Since release 3.7, ovs-vswitchd follows the host's routing rules, which may lead
 (ovs_router_lookup in lib/ovs-router.c). Each tunnel address therefore gets a rule that comes before them.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

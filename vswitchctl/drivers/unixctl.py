@@ -1,7 +1,5 @@
 """Run ovs-appctl(8) commands on the control socket (unixctl) of ovs-vswitchd, using the library `ovs`."""
 
-from __future__ import annotations
-
 import json
 import math
 import re
@@ -112,7 +110,7 @@ class Unixctl:
         """Return the process ID of ovs-vswitchd, or None if it has no valid pidfile."""
         try:
             return int((self.rundir / "ovs-vswitchd.pid").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def instance(self) -> str:

@@ -1,7 +1,5 @@
 """Rate, concurrency and size limits that bound the API's use of memory, threads and sockets."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter, OrderedDict

@@ -4,8 +4,6 @@ The built-in listeners are not enough. uvicorn cannot configure each socket sepa
 limit connections before a slow TLS handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

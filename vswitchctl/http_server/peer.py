@@ -1,7 +1,5 @@
 """The identity of a connection's client, which the server adds to each request's ASGI scope."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 uvicorn alone would wait forever for a client that sends or reads very slowly.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

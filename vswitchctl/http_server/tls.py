@@ -1,7 +1,5 @@
 """Bind the API's TCP listeners, and configure TLS with optional client certificates (mTLS)."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import os
@@ -129,7 +127,7 @@ class AlertingContext:
         def handshake_with_alert() -> None:
             try:
                 handshake()
-            except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            except ssl.SSLWantReadError, ssl.SSLWantWriteError:
                 raise
             except ssl.SSLError:
                 self._connection.send(outgoing.read())

@@ -1,7 +1,5 @@
 """Create the API's Unix socket, and identify the user of each process that connects to it."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

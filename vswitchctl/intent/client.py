@@ -1,7 +1,5 @@
 """Manage the connection to the database of topologies, and the in-memory replica of its rows."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 This module keeps an in-memory replica, runs transactions, and explains connection failures.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

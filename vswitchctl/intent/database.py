@@ -1,7 +1,5 @@
 """The client for the intent database, an OVSDB database in which the hosts share the topologies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vswitchctl.intent.reports.acceptances import AcceptanceStore

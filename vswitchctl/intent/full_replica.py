@@ -4,8 +4,6 @@ To save memory and time, a daemon normally replicates only its own host's topolo
 replica to list all topologies, and to check writes for conflicts such as duplicate VNIs.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping

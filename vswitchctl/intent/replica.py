@@ -3,16 +3,13 @@
 Callers must hold the connection's lock for every read except `Replica.known`.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
 from itertools import chain
 from operator import attrgetter
-from types import MappingProxyType
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns, read_references
@@ -164,7 +161,7 @@ class Replica:
                 )
                 for name, entry, joined in joined_topologies
             }
-            self._intent = MappingProxyType(dict(sorted(decoded.items())))
+            self._intent = frozendict(sorted(decoded.items()))
         return self._intent
 
     def predict(self, expected: Collection[Move]) -> tuple[Stored, ...]:
@@ -358,10 +355,7 @@ class Replica:
         return entry.stored
 
 
-_Value = TypeVar("_Value")
-
-
-def _reuse_unchanged(before: Mapping[str, _Value], now: Mapping[str, _Value]) -> dict[str, _Value]:
+def _reuse_unchanged[Value](before: Mapping[str, Value], now: Mapping[str, Value]) -> dict[str, Value]:
     """Copy the dict `now`. If `before` has an equal value for a key, use that older object instead."""
     return {name: before[name] if before.get(name) == value else value for name, value in now.items()}
 

@@ -8,8 +8,6 @@ constraint changes.
 running server, which may be clustered.
 """
 
-from __future__ import annotations
-
 from importlib.resources import files
 from pathlib import Path
 

@@ -9,8 +9,6 @@ Older versions of vswitchctl leave both columns empty. A row with an empty colum
 the row is written again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 

@@ -7,8 +7,6 @@ remains, which serves as the lab host's disk.
 This module imports as little as possible, because every lab host runs its own init process.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal
@@ -69,7 +67,7 @@ def _lock(path: Path) -> None:
         fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         if os.path.samestat(os.fstat(file), path.stat()):
             return
-    except (FileNotFoundError, BlockingIOError):
+    except FileNotFoundError, BlockingIOError:
         pass
     sys.exit("cannot start the lab host: either it is already running, or the lab has just been deleted")
 

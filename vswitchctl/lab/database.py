@@ -3,14 +3,13 @@
 Like real hosts, the lab hosts form a cluster with the `cluster` commands, on the management network.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
 from vswitchctl.pki.directory import Directory
+lazy from vswitchctl.drivers.processes.database_file import is_clustered
 
 STATE_DIRECTORY: Final = Path("var/lib/vswitchctl")
 """The state directory of a lab host's daemon, relative to the root of the host's disk."""
@@ -32,6 +31,4 @@ def is_managed(machine: Machine) -> bool:
 
 
 def is_member(machine: Machine) -> bool:
-    from vswitchctl.drivers.processes.database_file import is_clustered
-
     return is_clustered(machine.directory / STATE_DIRECTORY / "intent.db")

@@ -3,8 +3,6 @@
 The whole state of a lab is stored in one directory.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.drivers.processes.directory_lock import lock_directory
 from vswitchctl.errors import Conflict, NotFound, UserError
@@ -23,10 +21,8 @@ from vswitchctl.lab.plan import LabHost, LabPlan, read_plan
 from vswitchctl.lab.views import FaultKind, LabFault, LabHostView, LabView
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.settings import PREFIX, answers, make_private
-
-if TYPE_CHECKING:
-    from vswitchctl.lab.switches import Switches
-    from vswitchctl.lab.wiring import Underlay
+lazy from vswitchctl.lab.switches import Switches
+lazy from vswitchctl.lab.wiring import Underlay
 
 LABS: Final = Path("/run/vswitchctl-lab")
 """This directory has a subdirectory for each lab.
@@ -96,14 +92,9 @@ class Lab:
         return Machine(self.directory / UNDERLAY)
 
     def _underlay(self, plan: LabPlan) -> Underlay:
-        # This import is deferred because loading pyroute2 takes longer than the rest of `lab exec`.
-        from vswitchctl.lab.wiring import Underlay
-
         return Underlay(plan, self._underlay_machine)
 
     def _switches(self, plan: LabPlan) -> Switches:
-        from vswitchctl.lab.switches import Switches
-
         return Switches(plan, self._underlay_machine)
 
     def environment(self, plan: LabPlan, host: LabHost) -> dict[str, str]:

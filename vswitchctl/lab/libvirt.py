@@ -1,7 +1,5 @@
 """Configure libvirtd on each lab host, so that VMs can live-migrate between the lab hosts."""
 
-from __future__ import annotations
-
 import uuid
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Give libvirt and QEMU on each lab host a certificate, so that migrations are encrypted as on real hosts."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path

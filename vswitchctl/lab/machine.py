@@ -4,8 +4,6 @@ The host's init process (`boot.py`) is identified by a file lock that the proces
 therefore cannot be mistaken for the init process.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

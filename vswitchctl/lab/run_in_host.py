@@ -3,8 +3,6 @@
 Usage: `python -m vswitchctl.lab.run_in_host DIRECTORY COMMAND...`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -3,8 +3,6 @@
 Each uplink of a lab host is a veth pair that ends at a bridge. The bridges forward VLAN tags unchanged.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Sequence
 from functools import partial

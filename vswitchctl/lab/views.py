@@ -1,7 +1,5 @@
 """Define the frozen pydantic models that report the status of a lab."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import BaseModel, ConfigDict, Field

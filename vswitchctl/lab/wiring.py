@@ -7,8 +7,6 @@ The bridges are in a container of their own. On the real host, Docker's firewall
 IP packets.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
@@ -18,7 +16,7 @@ from contextlib import closing, contextmanager
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from pyroute2.iproute import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
@@ -68,10 +66,8 @@ The offsets come from RFC 791 (IPv4) and RFC 8200 (IPv6).
 IFNAMSIZ: Final = 16
 """The kernel stores a device name in a buffer of this many bytes (linux/if.h)."""
 
-T = TypeVar("T")
 
-
-def run_in_namespace(machine: Machine, work: Callable[[], T]) -> T:
+def run_in_namespace[T](machine: Machine, work: Callable[[], T]) -> T:
     """Call `work` in a container's network namespace. Raises NotFound if the container is stopped."""
     with machine.process() as init:
 

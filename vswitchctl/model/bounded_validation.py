@@ -8,14 +8,12 @@ lists the errors, and skips the remaining items when it has enough.
 Both are built from the type's core schema, so a new model or key needs no declaration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial
 from itertools import islice
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from pydantic import TypeAdapter, ValidationError, ValidatorFunctionWrapHandler
 from pydantic_core import PydanticOmit, SchemaValidator, core_schema, from_json
@@ -32,7 +30,7 @@ MAX_SMALL_BYTES: Final = 4_096
 MAX_KEY_LENGTH: Final = 100
 """Each error has a copy of the keys above it, so the value of a longer key gets only its first error."""
 
-T = TypeVar("T")
+
 _Schema = dict[str, Any]
 
 # The keys of a core schema that hold other schemas (pydantic_core/core_schema.py).
@@ -55,14 +53,14 @@ class _Budget:
 _BUDGET: Final = ContextVar[_Budget]("budget")
 
 
-def validate(annotation: type[T], data: Any, context: Any = None) -> T:
+def validate[T](annotation: type[T], data: Any, context: Any = None) -> T:
     """Convert decoded data to a type, or raise a ValidationError of a limited size."""
     if not is_small(data):
         return validate_large(annotation, data, context)
     return cast(T, _adapter(cast(Any, annotation)).validate_python(data, context=context))
 
 
-def validate_json(annotation: type[T], text: bytes, decoded: Any = None) -> T:
+def validate_json[T](annotation: type[T], text: bytes, decoded: Any = None) -> T:
     """Convert JSON to a type, as `validate` does. Pass `decoded` if you have parsed the text already."""
     if len(text) > MAX_SMALL_BYTES:
         data = decode_json(text) if decoded is None else decoded
@@ -86,7 +84,7 @@ def is_small(data: Any) -> bool:
     return True
 
 
-def validate_large(annotation: type[T], data: Any, context: Any = None) -> T:
+def validate_large[T](annotation: type[T], data: Any, context: Any = None) -> T:
     """Do what `validate` does with data that is not small."""
 
     def run(limit_items: Callable[[_Schema], None], errors: int) -> T:

@@ -1,7 +1,5 @@
 """The facts of a warning, by which it is merged with others and accepted, whatever its words are."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

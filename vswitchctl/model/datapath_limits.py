@@ -4,8 +4,6 @@ A test compares `LIMITS` with the table in `docs/reference/datapaths.md`. The fi
 those of Open vSwitch.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.releases import parse_version

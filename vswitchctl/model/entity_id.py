@@ -3,8 +3,6 @@
 The text of an identifier is part of the API, of ownership marks and of flow cookies, so it cannot change.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple, NewType
 

@@ -11,12 +11,9 @@ OpenFlow 1.4.1 has the same fields in a different layout in ofp_flow_mod (sectio
 (section 7.3.5.2).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from functools import cached_property
-from itertools import chain
 from typing import NamedTuple
 
 from vswitchctl.errors import InternalError
@@ -114,11 +111,11 @@ class PartedTable(Mapping[FlowKey, FlowValue]):
         return table
 
     def _parts(self) -> Iterator[FlowTable]:
-        return chain.from_iterable(parts.values() for parts in self.apps.values())
+        return (*parts.values() for parts in self.apps.values())
 
     def entries(self) -> Iterator[Entry]:
         """Iterate over all flows of the bridge in order, without merging them into one dictionary."""
-        return chain.from_iterable(part.items() for part in self._parts())
+        return (*part.items() for part in self._parts())
 
     def free_whole(self) -> None:
         """Discard the cached merged flow table, which needs 10 MB for a large bridge.

@@ -4,8 +4,6 @@ A value is the part of ofp_group_desc that follows its length, with the group ID
 section 7.3.5.10).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decide which datapaths of a host use the conntrack helpers for FTP and TFTP."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from vswitchctl.model.document.releases import parse_version

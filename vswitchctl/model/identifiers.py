@@ -4,8 +4,6 @@ These functions check nothing, because the validator has done that, or the looku
 `entity_id.py` does the same for the identifiers of topology objects.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Treat IP addresses as integers."""
 
-from __future__ import annotations
-
 from socket import AF_INET, AF_INET6, inet_pton
 
 ADDRESS_BITS = {4: 32, 6: 128}

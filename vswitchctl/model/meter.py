@@ -3,8 +3,6 @@
 Two bytes of flags are followed by the bands, as in ofp_meter_mod (OpenFlow 1.4.1 section 7.3.4.4).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

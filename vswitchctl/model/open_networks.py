@@ -1,7 +1,5 @@
 """The data from which a bridge gets the flows that resolve a router's undeclared neighbours."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The data from which a bridge's flows for mirrors are generated."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.model.state.owner import Owner

@@ -1,7 +1,5 @@
 """The interface for apps, which are plugins that generate the OpenFlow flows of a network feature."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from importlib.metadata import entry_points

@@ -3,8 +3,6 @@
 A learned flow in table audit_record matches these bits, the protocol and the address of the peer.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final
 

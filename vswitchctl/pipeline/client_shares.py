@@ -5,8 +5,6 @@ hash separates clients that use the same port, and the port bits divide one clie
 `openflow_apps/nat/port_forwards.py` has the flows, and this module predicts their result.
 """
 
-from __future__ import annotations
-
 import sys
 from ipaddress import IPv4Address
 from typing import Final

@@ -12,8 +12,6 @@ A live migration may parse ten thousand lines for one port while the VM is pause
 expression matches the most common format, and text that many lines share is parsed only once.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The lookups do not list the ports of FLOOD or NORMAL, or the headers of each cop
 datapath actions (format_odp_action in lib/odp-util.c).
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 The lookups show only the final headers. See format_odp_action in lib/odp-util.c of Open vSwitch.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ See ovs-vswitchd(8) and ovs-dpctl(8) for the format. Lines in any other format a
 show port numbers, because the parser does not handle arbitrary port names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address

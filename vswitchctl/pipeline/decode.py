@@ -4,8 +4,6 @@ Unknown fields and actions are shown in hexadecimal. Input from a switch is untr
 must not raise an exception.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from struct import error as StructError
@@ -95,7 +93,7 @@ def _decode_match(data: bytes) -> Iterator[str]:
         end = _OXM_HEADER_BYTES + (header & _OXM_LENGTH)
         try:
             field, value = entry_text(data[:end])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             yield f"oxm:0x{data[:end].hex()}"
         else:
             if (field.name, value) != _ETHERNET:
@@ -110,7 +108,7 @@ def _decode_instructions(data: bytes, foreign: ForeignDecoder | None) -> str:
         instruction = data[: max(length, _MIN_INSTRUCTION_BYTES)]
         try:
             texts.append(_decode_instruction(instruction, foreign))
-        except (StructError, KeyError):
+        except StructError, KeyError:
             texts.append(f"instruction:0x{instruction.hex()}")
         data = data[len(instruction) :]
     return ",".join(filter(None, texts)) or "drop"

@@ -4,8 +4,6 @@ The layouts and the numbers come from Open vSwitch's lib/ofp-actions.c. os-ken d
 `drivers/openflow/foreign_actions.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from ipaddress import ip_address
 from struct import error as StructError
@@ -100,7 +98,7 @@ def actions_text(data: bytes, foreign: ForeignDecoder | None = None) -> str:
 def _decode_action(action: bytes, foreign: ForeignDecoder | None) -> str:
     try:
         text = _decode_known_action(action, foreign)
-    except (StructError, KeyError, ValueError):  # The action is truncated or invalid.
+    except StructError, KeyError, ValueError:  # The action is truncated or invalid.
         text = None
     return text or _hexadecimal(action)
 

@@ -5,8 +5,6 @@ once. Matches are encoded exactly as Open vSwitch encodes them, so they can be c
 for byte.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial, reduce
 from operator import and_, or_
@@ -302,7 +300,9 @@ class Template(_TemplateBase):
     def __call__(self, cookie: int, **values: int) -> Flow:
         """Encode one flow. Raises InternalError if a variable is missing, unknown or too large."""
         row = self._row(cookie, values)
-        if any(map(and_, row, self._forbidden_masks)):  # A value has one of its forbidden bits set.
+        if any(
+            map(and_, row, self._forbidden_masks, strict=False)
+        ):  # A value has one of its forbidden bits set.
             _raise_invalid_row(self._tables, self._names, self._forbidden_masks, row)
         data = self._layout.one(row)
         return Flow(data[: self._key_size], data[self._key_size :])
@@ -351,9 +351,9 @@ class Template(_TemplateBase):
             )
         # The bitwise OR of a column has a forbidden bit if any value in the column has one.
         column_bits = (reduce(or_, column) for column in columns)
-        if any(map(and_, column_bits, self._forbidden_masks)):
+        if any(map(and_, column_bits, self._forbidden_masks, strict=False)):
             for row in zip(*columns, strict=True):  # Find the first invalid row for the error message.
-                if any(map(and_, row, self._forbidden_masks)):
+                if any(map(and_, row, self._forbidden_masks, strict=False)):
                     _raise_invalid_row(self._tables, self._names, self._forbidden_masks, row)
         packed = self._layout.many(columns, len(columns[0]))
         return {data[: self._key_size]: data[self._key_size :] for data in packed}

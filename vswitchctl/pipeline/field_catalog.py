@@ -4,8 +4,6 @@
 headers and names of ovs-fields(7) and OpenFlow 1.4.1 section 7.2.3.7.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.pipeline import fields as f

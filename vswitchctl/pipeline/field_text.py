@@ -1,7 +1,5 @@
 """Format the value of a match field in the syntax of ovs-fields(7), and split a list of such fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from ipaddress import IPv4Address, IPv6Address
 

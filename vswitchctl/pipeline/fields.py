@@ -6,8 +6,6 @@ lib/nx-match.c). If a match is sent in that order, a flow dump returns the same 
 `tests/dataplane/test_openflow_bytes.py` checks this for every field.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from vswitchctl.model.ip_protocols import ICMP, ICMPV6, SCTP, TCP, UDP

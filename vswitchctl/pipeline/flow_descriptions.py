@@ -4,8 +4,6 @@ Registers, networks, ports and tables are shown by name instead of by number. Un
 left unchanged.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ datapath features, so testing one flow of each kind is enough. A few dozen tests
 To be safe, unknown actions are compared in full, including their arguments.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from struct import Struct

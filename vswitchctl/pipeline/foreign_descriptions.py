@@ -4,8 +4,6 @@ Only ports are shown by name, because tables, registers and marks mean what the 
 Whatever has no shorter description keeps the syntax of ovs-ofctl.
 """
 
-from __future__ import annotations
-
 import re
 
 from vswitchctl.pipeline.flow_descriptions import Names, field_words, split_actions

@@ -3,8 +3,6 @@
 A group's ID is derived from its ports, so new paths get a new group. The flows then change to it atomically.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from struct import pack
 from typing import Final

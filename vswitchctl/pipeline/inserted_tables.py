@@ -4,8 +4,6 @@ A plugin knows nothing about the tables of other plugins, so its flows would jum
 rewrites those jumps to include the added tables. Empty tables are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from struct import unpack_from
 

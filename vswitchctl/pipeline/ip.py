@@ -3,8 +3,6 @@
 Frames are untrusted input, and a malformed frame never raises an exception.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import ip_address
 from struct import unpack_from

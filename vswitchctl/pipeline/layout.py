@@ -1,7 +1,5 @@
 """Encode OpenFlow flows quickly, by filling values into a precomputed `struct` format."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, repeat
@@ -183,7 +181,7 @@ class Layout:
         arguments = [
             repeat(item, rows) if isinstance(item, bytes) else item(columns) for item in self._batch_arguments
         ]
-        return map(self._struct.pack, *arguments) if arguments else repeat(b"", rows)
+        return map(self._struct.pack, *arguments, strict=False) if arguments else repeat(b"", rows)
 
 
 def picker(places: Sequence[int]) -> Callable[[tuple[Any, ...]], tuple[Any, ...]]:

@@ -1,7 +1,5 @@
 """Encode meters (rate limits), and decode any program's meters (OpenFlow 1.4.1 section 7.3.4.4)."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import NamedTuple
 

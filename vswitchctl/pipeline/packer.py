@@ -5,8 +5,6 @@ local variables and precomputed constants, and takes a third of the time of a ge
 `collections.namedtuple` generates code in a similar way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from struct import Struct
 from typing import Any, NoReturn, cast

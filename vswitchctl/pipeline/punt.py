@@ -6,8 +6,6 @@ each opcode.
 The daemon receives only a copy. The switch keeps processing the original packet, even if the daemon is down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum

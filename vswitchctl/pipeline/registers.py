@@ -3,8 +3,6 @@
 All registers are 0 when a packet enters the pipeline, so 0 always means "not set yet".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from vswitchctl.pipeline.fields import METADATA, REG, Field

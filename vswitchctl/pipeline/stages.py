@@ -1,7 +1,5 @@
 """Define the OpenFlow pipeline stages, to which plugins can add tables (docs/design/pipeline.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

@@ -19,8 +19,6 @@ A trace has a numbered line for each flow that matched, followed by the flow's a
     Datapath actions: 3
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Find out from a switch's flows which interface or router uses each conntrack zone."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, cookie, table_id

@@ -7,8 +7,6 @@ All keys use P-256, because RFC 9325 section 4.5 requires at least the strength 
 have mode 0600, but `ca.crt` is not secret, and clients need a copy of that file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import io

@@ -1,7 +1,5 @@
 """Define the paths at which a host stores its certificates and keys."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

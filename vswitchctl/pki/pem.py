@@ -1,7 +1,5 @@
 """Create and inspect certificates and keys as PEM text, the form in which the hosts exchange them."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterable
 from datetime import UTC, datetime

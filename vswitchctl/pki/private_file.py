@@ -1,7 +1,5 @@
 """Write secret files atomically with mode 0600, and check the permissions of secret files."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

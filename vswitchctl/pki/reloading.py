@@ -1,18 +1,15 @@
 """Cache a value that is loaded from files, such as certificates, and reload it when they change."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from vswitchctl.errors import UserError
 
 LOG = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 REPLACING = threading.RLock()
 """This lock is held while the daemon replaces a certificate and its key, which match only as a pair."""
@@ -26,7 +23,7 @@ class Stamp(NamedTuple):
     size: int
 
 
-class FileBackedCache(Generic[T]):
+class FileBackedCache[T]:
     """A thread-safe cache for a value that is loaded from files.
 
     Each access checks whether the files have changed, which takes only microseconds. If the new files are

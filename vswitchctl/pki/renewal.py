@@ -4,8 +4,6 @@ The key and the CA stay the same. Clients therefore keep trusting the host, and 
 certificate without its key, because only one file is replaced.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ writes (ovsdb-server(7), section 4.1.3). The members therefore derive the key fr
 have: the private key of the member CA. A host without that secret uses a random key of its own.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import re

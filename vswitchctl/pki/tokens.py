@@ -5,8 +5,6 @@ token's secret has 256 random bits, so brute force is infeasible even with a fas
 it cheap to authenticate every request.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 import time

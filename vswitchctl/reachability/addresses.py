@@ -1,18 +1,14 @@
 """Number all IPv4 and IPv6 addresses in one sequence, so that one `Ranges` can hold both."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from ipaddress import IPv4Address, IPv6Address
-from typing import Final, TypeVar
+from typing import Final
 
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.ip_numbers import parse_ip_address, parse_prefix
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.runtime.memo import function_cache
-
-T = TypeVar("T")
 
 _FIRST_NUMBER: Final = {4: 0, 6: 1 << 128}
 """The number of the first address of each IP version."""
@@ -60,7 +56,7 @@ def _parse_subnet(text: str) -> tuple[int, int]:
     return number_of(version, numbers.start), number_of(version, numbers.stop)
 
 
-def longest_matches(routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
+def longest_matches[T](routes: Iterable[tuple[Ranges, T]]) -> dict[T, Ranges]:
     """Return the addresses that a routing table sends to each target. A repeated prefix is ignored."""
     by_size = defaultdict[int, dict[Ranges, T]](dict)
     for prefix, target in routes:

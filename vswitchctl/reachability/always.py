@@ -7,8 +7,6 @@ A station is an interface or an uplink, and a party is a group of stations that 
 path between two parties.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import chain, product, tee
 from typing import NamedTuple

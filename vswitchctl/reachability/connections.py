@@ -4,8 +4,6 @@ A *party* is one side of a connection: the endpoints that differ only in their a
 packets between two parties that take the same path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from operator import and_

@@ -1,7 +1,5 @@
 """Find the packets that a receiver denies by their real sender, although NAT hides that sender."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from operator import and_

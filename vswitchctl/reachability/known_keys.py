@@ -3,8 +3,6 @@
 A plan names the change of any other key as not compared, so a key that is missing here is never called safe.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _NIC_KEYS: Final = "network ip chosen mac acls audit trunk qos storm"

@@ -4,8 +4,6 @@ A *station* is anything that sends or receives packets, a *party* is a group of 
 and a *way* is a set of packets that take the same path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import chain

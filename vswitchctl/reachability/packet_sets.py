@@ -1,7 +1,5 @@
 """Subtract and merge sets of packets."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Find the packets of a way that may pass the rules of both parties, whether or not a reply follows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,10 +1,7 @@
 """Calculate with large sets of integers, such as all addresses that a VM could get."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
-from itertools import chain
 from typing import Final
 
 _BEYOND: Final = 1 << 130
@@ -39,14 +36,14 @@ class Ranges:
         filled = [some for some in sets if some.edges]
         if len(filled) == 1:
             return filled[0]
-        return cls.of(chain.from_iterable(some.pairs() for some in filled))
+        return cls.of(*some.pairs() for some in filled)
 
     def pairs(self) -> Iterator[tuple[int, int]]:
         return zip(self.edges[::2], self.edges[1::2], strict=True)
 
     def numbers(self) -> Iterator[int]:
         """Yield each member. This suits only small sets."""
-        return chain.from_iterable(range(start, stop) for start, stop in self.pairs())
+        return (*range(start, stop) for start, stop in self.pairs())
 
     @property
     def size(self) -> int:

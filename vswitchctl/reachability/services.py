@@ -5,8 +5,6 @@ IPv6, and bit 25 for a fragmented packet. All 65,536 numbers of a protocol witho
 same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Limit the work of a check. Steps are counted instead of seconds, so that every host decides alike."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

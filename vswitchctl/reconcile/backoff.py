@@ -3,8 +3,6 @@
 Each node or link has its own retry delay, so one failure does not delay the rest of the topology.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence, Set
 from dataclasses import dataclass, field

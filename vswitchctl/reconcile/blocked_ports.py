@@ -3,8 +3,6 @@
 That setting is not in the database of Open vSwitch. It is read when the bridge's flows may have changed too.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from vswitchctl.drivers.openflow import OpenFlowDriver

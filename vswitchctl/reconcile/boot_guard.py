@@ -4,8 +4,6 @@ Until DHCP assigns an address, a NIC looks unused even if the host needs it. If 
 the kernel datapath at that point, the DHCP client would receive no replies. The host would then stay offline.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ The faulty topology is left out of the compilation. Its resources stay unchanged
 `faulty_topologies.py`).
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Mapping

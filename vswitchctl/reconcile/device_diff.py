@@ -1,7 +1,5 @@
 """Compare the desired and the observed devices, and plan the necessary changes in order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Any

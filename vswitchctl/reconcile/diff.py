@@ -1,20 +1,14 @@
 """Compare desired with observed flows, meters and devices. `device_diff.py` orders the device changes."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
 from vswitchctl.runtime.differences import without_keys
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
-
 
 @dataclass(frozen=True, slots=True)
-class Delta(Generic[K, V]):
+class Delta[K: Hashable, V]:
     """The differences between a desired mapping and an observed mapping.
 
     `add` holds the missing entries, and `remove` holds the unwanted entries. `change` maps each key whose
@@ -29,7 +23,7 @@ class Delta(Generic[K, V]):
         return bool(self.add or self.change or self.remove)
 
 
-def diff(desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
+def diff[K: Hashable, V](desired: Mapping[K, V], observed: Mapping[K, V]) -> Delta[K, V]:
     """Return the differences between two mappings, using one lookup for each key of each mapping."""
     if desired == observed:
         return Delta({}, {}, {})

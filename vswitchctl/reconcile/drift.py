@@ -3,8 +3,6 @@
 A resource has drifted if it used to be correct and is now wrong, although its desired state has not changed.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -6,13 +6,10 @@ other VMs. That result is also lost when the daemon restarts.
 Such a topology and its resources are called "held".
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import fields, replace
 from ipaddress import IPv4Address, IPv6Address, ip_interface
-from typing import TypeVar
 
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import (
@@ -30,8 +27,6 @@ from vswitchctl.model.state.resources import (
 from vswitchctl.reconcile.device_diff import WiringPlan, lost_uplinks
 from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.queries.encryption import is_inner_address
-
-State = TypeVar("State", NetlinkState, OvsState)
 
 IsHeld = Callable[[Owner], bool]
 
@@ -165,7 +160,9 @@ def _kept_ports(
             yield key, port
 
 
-def _with_observed(desired: State, observed: State, is_held: IsHeld) -> State:
+def _with_observed[State: (NetlinkState, OvsState)](
+    desired: State, observed: State, is_held: IsHeld
+) -> State:
     """Return the desired state plus each existing resource for which `is_held(owner)` is true."""
     kinds = {}
     for kind in fields(desired):

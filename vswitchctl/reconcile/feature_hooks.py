@@ -1,7 +1,5 @@
 """Define the hooks with which a feature's `runtime.py` runs background work in the daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Set
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Let a diagnosis wait until a daemon that has just started knows its bridges and ports."""
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -7,15 +7,12 @@ A conntrack zone that passes to another interface or router must be flushed firs
 and "held" while its topology fails to compile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from itertools import chain
 from threading import Lock
-from typing import TypeVar
 
 from vswitchctl.drivers.openflow import ObservedFlows, OpenFlowDriver
 from vswitchctl.drivers.openflow.driver import SESSION_TIMEOUT
@@ -49,8 +46,6 @@ Creating a bridge normally takes milliseconds. After a timeout, a later step of 
 and waits longer.
 """
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 _COUNTED_TABLES = RULE_TABLES | OUTSIDE_TABLES
 
@@ -263,7 +258,9 @@ class FlowPass:
     def _learn_zone_users(self, bridge: str) -> None:
         self._zones.learn_users(bridge, self.replica.flows(bridge).owned)
 
-    def _keep_manual(self, bridge: str, noun: str, wanted: dict[K, V], observed: Mapping[K, V]) -> dict[K, V]:
+    def _keep_manual[K: Hashable, V](
+        self, bridge: str, noun: str, wanted: dict[K, V], observed: Mapping[K, V]
+    ) -> dict[K, V]:
         """Return the flows, meters or groups to install. That is `wanted` itself without manual changes."""
         if not self.manual.is_enabled:
             return wanted

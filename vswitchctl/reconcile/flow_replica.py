@@ -1,7 +1,5 @@
 """Cache the flows, meters and groups of each bridge, and read them again only after a change."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The interface through which background workers, plans and queries use a reconcile loop."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
@@ -15,7 +13,7 @@ from vswitchctl.model.state.resources import ObservedOvs, PortKey
 from vswitchctl.reconcile.passes import Watcher
 from vswitchctl.reconcile.preview import Preview
 from vswitchctl.reconcile.protocol import Netlink, Ovs
-from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
+from vswitchctl.reconcile.snapshot import Fact, Snapshot
 from vswitchctl.reconcile.watchdog import Activity
 
 
@@ -25,7 +23,7 @@ class LoopActions(Protocol):
     host: str
     openflow: OpenFlowDriver
 
-    def submit(self, fact: Fact[Value], value: Value) -> None:
+    def submit[Value](self, fact: Fact[Value], value: Value) -> None:
         """Store a background worker's result, and request a reconcile pass if the result has changed."""
 
     def at(self, bridge: str) -> LoopHandle:

@@ -5,8 +5,6 @@ Raft commit for each host, and the report 'in-sync' would have to wait for that 
 names an older generation meanwhile, so it cannot make the change look done.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from typing import Final
 

@@ -5,8 +5,6 @@ The flows cannot tell this, because two tenants get identical flows if they use 
 A holder is the network, interface or router that uses a number, such as a conntrack zone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final

@@ -3,22 +3,17 @@
 Settings are applied outside the reconcile pass, because they may block. See docs/design/reconcile.md.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from vswitchctl.model.concerns import Concern
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, ObservedNetlink, Owner
 from vswitchctl.reconcile.passes import Pass, PassChanges
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 
 @dataclass(frozen=True)
@@ -70,7 +65,7 @@ def warning(check: str, reason: str, remedy: str, concern: Concern) -> Problem:
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted(Generic[Value]):
+class Wanted[Value]:
     """The value that one item of a setting should have. The topology of `owner` waits for it."""
 
     value: Value
@@ -95,7 +90,7 @@ class Attempt(NamedTuple):
 NO_ATTEMPT = Attempt({}, {})
 
 
-class HostSetting(ABC, Generic[Key, Value]):
+class HostSetting[Key, Value](ABC):
     """A setting of the host, which consists of items that each have a key and a value.
 
     `desired` and `may_have_drifted` may run in any thread. The other methods never run at the same time. They
@@ -151,5 +146,5 @@ class HostSetting(ABC, Generic[Key, Value]):
         """Return why a topology is not in sync before an item has been applied."""
         return f"the daemon has not updated {self.name} yet"
 
-    def leave(self, inputs: SettingInputs) -> None:
+    def leave(self, inputs: SettingInputs) -> None:  # noqa: B027 - Most settings need no preparation.
         """Prepare the setting for a time without the daemon."""

@@ -1,7 +1,5 @@
 """Read the current state of a host, and compile the host's desired state."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Collection, Mapping

@@ -1,7 +1,5 @@
 """Tell the reconcile loop which working tunnels a host in maintenance reports as failed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.model.state.intent import Intent

@@ -4,8 +4,6 @@ The health checks and the election of gateways read these verdicts from the loop
 them once the host has reported them to the intent database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
 from typing import Final

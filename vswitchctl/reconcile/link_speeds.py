@@ -1,7 +1,5 @@
 """Track the facts from which the compiler derives the rate of an uplink's queues."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.model.state.resources import DesiredState

@@ -4,8 +4,6 @@ Each pass of the loop reads the host's state, compares it with the topologies an
 Failed changes are reported and retried. Event handlers do no I/O and only request a new pass.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
@@ -59,7 +57,7 @@ from vswitchctl.reconcile.rerouting import Rerouting
 from vswitchctl.reconcile.reused_zones import Zones
 from vswitchctl.reconcile.setting_runner import SettingRunner
 from vswitchctl.reconcile.silent_uplinks import find_lan_uplinks, judge_silent_uplinks, list_missed_uplinks
-from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS, Fact, Snapshot, Value
+from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS, Fact, Snapshot
 from vswitchctl.reconcile.stale_megaflows import StaleMegaflows
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.runtime.memo import Latest
@@ -237,7 +235,7 @@ class Loop:
                 hang=self.lock.hang(),
             )
 
-    def submit(self, fact: Fact[Value], value: Value) -> None:
+    def submit[Value](self, fact: Fact[Value], value: Value) -> None:
         with self._wake:
             if fact.value_in(self.state.submitted) != value:
                 self.state.submitted = {**self.state.submitted, fact: value}

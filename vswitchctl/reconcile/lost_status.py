@@ -5,8 +5,6 @@ transaction if it fails, for example on a full disk (bridge_run in vswitchd/brid
 no number in the database, and gets no flows, until something causes the next reconfiguration.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 

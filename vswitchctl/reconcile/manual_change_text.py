@@ -1,7 +1,5 @@
 """Say how a device that a user has changed differs from the file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any

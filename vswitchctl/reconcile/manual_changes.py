@@ -4,13 +4,11 @@ A resource was changed by hand if it differs from its desired state, although th
 daemon has installed. Every other difference is still corrected, so a failed link is still routed around.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from vswitchctl.model.state.changes import Change
 from vswitchctl.model.state.resources import DesiredState, Owner
@@ -18,9 +16,6 @@ from vswitchctl.reconcile.drift import declared_resources
 from vswitchctl.reconcile.manual_change_text import describe_manual_change, without_side_effects
 from vswitchctl.runtime.differences import only_keys, without_keys
 from vswitchctl.runtime.plurals import counted
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 
 class Table(NamedTuple):
@@ -100,10 +95,12 @@ class ManualChanges:
         installed = declared_resources(self._installed, change.kind).get(change.key)
         return installed == declared_resources(desired, change.kind).get(change.key)
 
-    def note_installed(self, table: Table, entries: Mapping[K, V]) -> None:
+    def note_installed[K: Hashable, V](self, table: Table, entries: Mapping[K, V]) -> None:
         self._record.wanted[table] = entries
 
-    def overlay(self, table: Table, wanted: Mapping[K, V], observed: Mapping[K, V]) -> dict[K, V] | None:
+    def overlay[K: Hashable, V](
+        self, table: Table, wanted: Mapping[K, V], observed: Mapping[K, V]
+    ) -> dict[K, V] | None:
         """Return `wanted` with the manual changes that `observed` has, or None if it has none."""
         record = self._record
         record.wanted[table] = wanted
@@ -129,5 +126,5 @@ class ManualChanges:
         return {owner: "; ".join(items) for owner, items in texts.items()}
 
 
-def _differing_keys(first: Mapping[K, V], second: Mapping[K, V]) -> set[K]:
+def _differing_keys[K: Hashable, V](first: Mapping[K, V], second: Mapping[K, V]) -> set[K]:
     return {key for key in first.keys() | second.keys() if first.get(key) != second.get(key)}

@@ -3,8 +3,6 @@
 Claims do not cover generated names, so two stored topologies can need the same name. Its holder keeps it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import cached_property
 

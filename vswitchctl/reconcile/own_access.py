@@ -3,8 +3,6 @@
 After `ovs-vsctl set bridge s1 protocols=OpenFlow13`, the daemon could neither trace nor plan the next apply.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from vswitchctl.drivers.ovsdb.driver import OvsdbDriver

@@ -1,7 +1,5 @@
 """Define the results of a reconcile pass, and the interface for watchers that receive the results."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ host does not install the result yet. When the VM moves, the host only has to se
 switch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Calculate what a reconcile pass would do, without changing the host."""
 
-from __future__ import annotations
-
 from vswitchctl.compiler.compile import Compiler
 from vswitchctl.model.flow import FlowKey, FlowTable, FlowValue, PartedTable
 from vswitchctl.model.state.intent import Intent

@@ -1,7 +1,5 @@
 """Define the driver interfaces that let the reconcile loop manage both hosts and remote switches."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import Protocol
 

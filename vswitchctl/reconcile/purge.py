@@ -3,8 +3,6 @@
 This hook is separate from `RuntimeHooks`, because a purge must also work after libvirt has been uninstalled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 A number is, for example, a VLAN tag or a port number. Its holder is the object that uses it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

@@ -13,8 +13,6 @@ that is only renamed keeps its zone without these steps.
 If a pass is interrupted, the new holder stays blocked, and the next pass repeats the steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final

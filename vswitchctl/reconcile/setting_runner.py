@@ -1,7 +1,5 @@
 """Compare, apply and retry the settings of the host, and add their state to the sync status."""
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

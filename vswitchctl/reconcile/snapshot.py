@@ -4,11 +4,9 @@ The loop publishes its state as a `Snapshot`. Background threads send their resu
 pairs. Each key is a `Fact` object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, Generic, TypeVar, cast
+from typing import Any, Final, cast
 
 from vswitchctl.compiler.cache import SameObjects
 from vswitchctl.model.state.domains import VmAdmission
@@ -21,11 +19,9 @@ from vswitchctl.reconcile.host_setting import Attempt
 from vswitchctl.reconcile.passes import Pass, PassStep
 from vswitchctl.reconcile.watchdog import Activity
 
-Value = TypeVar("Value")
-
 
 @dataclass(frozen=True, eq=False)
-class Fact(Generic[Value]):
+class Fact[Value]:
     """A key under which a background thread publishes a value to the reconcile loop.
 
     For example, a set of conntrack zones is published under the key TRANSFERRED_ZONES. Each key must have
@@ -75,7 +71,7 @@ class Snapshot:
     hang: Activity | None = None
     """Describes what the reconcile loop was doing when it got stuck. None if the loop is not stuck."""
 
-    def fact(self, fact: Fact[Value]) -> Value:
+    def fact[Value](self, fact: Fact[Value]) -> Value:
         """Return the latest value that a background thread has sent for the key `fact`.
 
         Return `fact.default` if no value has been sent.

@@ -6,8 +6,6 @@ release 3.1.3, and in 3.2.0, the userspace datapath may update another megaflow 
 as long as packets match it, so it can admit new connections that an ACL has begun to deny.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -5,8 +5,6 @@ after every reconcile pass. The daemon also checks at shutdown, because the tabl
 the daemon is stopped.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 Each repair succeeds, so without this the daemon would fight that program as fast as both can.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass

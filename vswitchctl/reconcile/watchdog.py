@@ -5,8 +5,6 @@ hanging after `HANG_TIMEOUT` seconds without a report. Slow work does not count 
 continue.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

@@ -3,8 +3,6 @@
 A worker cannot miss a change, because it can read only what wakes it. See docs/design/reconcile.md.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -14,17 +12,17 @@ from typing import Any, cast
 from vswitchctl.errors import InternalError
 from vswitchctl.reconcile.handle import LoopActions, LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
-from vswitchctl.reconcile.snapshot import Fact, Snapshot, Value
+from vswitchctl.reconcile.snapshot import Fact, Snapshot
 from vswitchctl.runtime.memo import with_only_fields
 from vswitchctl.runtime.worker import Worker
 
 
 @dataclass(frozen=True, eq=False)
-class _Query(Fact[Value]):
+class _Query[Value](Fact[Value]):
     read: Callable[[LoopHandle, Snapshot], Value]
 
 
-def query(read: Callable[[LoopHandle, Snapshot], Value]) -> Fact[Value]:
+def query[Value](read: Callable[[LoopHandle, Snapshot], Value]) -> Fact[Value]:
     """Make a function an input, which a worker reads like a fact. It must be quick, as each pass calls it."""
     return _Query(read.__name__, cast(Value, None), read)
 

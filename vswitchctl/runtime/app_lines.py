@@ -1,7 +1,5 @@
 """Name the socket on which `app run` reports what its apps have done, and format their lines."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

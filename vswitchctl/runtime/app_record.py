@@ -1,7 +1,5 @@
 """The facts that `app run` reports about its apps. Times are monotonic, and bytes are hexadecimal."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.runtime.app_lines import describe_lines

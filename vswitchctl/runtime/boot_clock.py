@@ -1,7 +1,5 @@
 """A clock that cannot be set, and that all processes of a host share until its next boot."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,19 +1,15 @@
 """Send a request to many bridges at the same time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 MAX_THREADS: Final = 64
 FEW_BRIDGES: Final = 4
 """For a short request to so few bridges, threads would cost more than they save."""
 
 
-def ask_bridges(ask: Callable[[str], T], bridges: Collection[str], few: int = FEW_BRIDGES) -> dict[str, T]:
+def ask_bridges[T](ask: Callable[[str], T], bridges: Collection[str], few: int = FEW_BRIDGES) -> dict[str, T]:
     """Return the answer of each bridge, or raise the error of the first one that fails.
 
     Each turn of the main loop of ovs-vswitchd visits all bridges (`bridge_run` in bridge.c). Requests that

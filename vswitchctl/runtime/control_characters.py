@@ -3,8 +3,6 @@
 Otherwise, untrusted text such as a VM name could control the terminal or forge log lines.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Find out why a disk takes no writes, and say what to do about it."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

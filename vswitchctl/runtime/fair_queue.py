@@ -1,15 +1,10 @@
 """A bounded queue in which one busy sender can neither delay nor displace the items of other senders."""
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from collections.abc import Hashable
-from typing import Generic, TypeVar
-
-Item = TypeVar("Item")
 
 
-class FairQueue(Generic[Item]):
+class FairQueue[Item]:
     """Holds one FIFO queue per sender, and at most `size` items in total. It is not thread-safe."""
 
     def __init__(self, size: int) -> None:

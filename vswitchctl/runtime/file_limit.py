@@ -1,7 +1,5 @@
 """Let a process that has sockets for each namespace or connection open more than the usual 1024 files."""
 
-from __future__ import annotations
-
 import resource
 
 

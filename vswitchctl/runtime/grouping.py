@@ -1,15 +1,9 @@
 """Bring together the items that are alike, in the order in which they first occur."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
-from typing import TypeVar
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 
-def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group_by[T, K](items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     """Return the items that have each key. Unlike `itertools.groupby`, this needs no sorted input."""
     groups: dict[K, list[T]] = {}
     for item in items:
@@ -17,5 +11,5 @@ def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     return groups
 
 
-def without_duplicates(items: Iterable[T]) -> tuple[T, ...]:
+def without_duplicates[T](items: Iterable[T]) -> tuple[T, ...]:
     return tuple(dict.fromkeys(items))

@@ -1,7 +1,5 @@
 """Format the daemon's log as plain text, or as one JSON object for each line."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

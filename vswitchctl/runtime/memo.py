@@ -3,25 +3,19 @@
 The arguments are always the whole key. For a function of a topology, use `model/derived.py` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from operator import eq, is_
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any
+lazy from functools import _lru_cache_wrapper
 
 from vswitchctl.errors import InternalError
-
-if TYPE_CHECKING:
-    from functools import _lru_cache_wrapper
-
-T = TypeVar("T")
 
 _function_caches: list[_lru_cache_wrapper[Any]] = []
 
 
-def function_cache(maxsize: int) -> Callable[[Callable[..., T]], _lru_cache_wrapper[T]]:
+def function_cache[T](maxsize: int) -> Callable[[Callable[..., T]], _lru_cache_wrapper[T]]:
     """Return a decorator like `lru_cache` for a module's function. `clear_function_caches` empties it."""
 
     def decorate(function: Callable[..., T]) -> _lru_cache_wrapper[T]:
@@ -42,7 +36,7 @@ def clear_function_caches() -> None:
         cached.cache_clear()
 
 
-class Latest(Generic[T]):
+class Latest[T]:
     """Wraps a pure function, and reuses its last result if it is called with the same objects again.
 
     Arguments are compared with `is`, so the check is fast even for large arguments. Arguments must be
@@ -65,7 +59,7 @@ class Latest(Generic[T]):
         return result
 
 
-class Steady(Generic[T]):
+class Steady[T]:
     """A callable that returns its argument, or its previous result if the two are equal.
 
     An unchanged value thus stays the same object, which avoids misses in caches that compare by identity.
@@ -89,10 +83,10 @@ class Steady(Generic[T]):
 
 def same(some: tuple[object, ...], others: tuple[object, ...]) -> bool:
     """Check whether two tuples hold identical objects in the same order."""
-    return len(some) == len(others) and all(map(is_, some, others))
+    return len(some) == len(others) and all(map(is_, some, others, strict=False))
 
 
-def with_only_fields(kind: type[T], fields: Mapping[str, object]) -> T:
+def with_only_fields[T](kind: type[T], fields: Mapping[str, object]) -> T:
     """Create an instance of a dataclass with slots, whose other fields raise AttributeError if read."""
     instance = object.__new__(kind)
     for name, value in fields.items():

@@ -1,7 +1,5 @@
 """Visit the values of decoded JSON or YAML, with memory that depends only on the depth of the data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

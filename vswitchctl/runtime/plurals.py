@@ -1,7 +1,5 @@
 """Format counts with a singular or plural noun, such as '1 flow' and '2 flows'."""
 
-from __future__ import annotations
-
 
 def counted(count: float, noun: str, plural: str = "") -> str:
     """Return a text such as '1 flow', '2 flows' or '0.5 seconds'.

@@ -1,7 +1,5 @@
 """Read and set the name by which `killall` and `pkill` find this process. See /proc/PID/comm in proc(5)."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Find out whether this process runs in `vswitchctl sandbox`, and open its ports for the user outside."""
 
-from __future__ import annotations
-
 import atexit
 import socket
 from pathlib import Path

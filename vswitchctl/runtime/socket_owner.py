@@ -1,7 +1,5 @@
 """Find the local user at the other end of a TCP connection over loopback."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Identify the user at the other end of a Unix socket."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from typing import Any

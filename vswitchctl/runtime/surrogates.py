@@ -3,8 +3,6 @@
 JSON escapes and Python strings can hold half of a UTF-16 pair, but UTF-8 cannot encode it (RFC 3629).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

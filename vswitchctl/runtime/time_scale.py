@@ -4,8 +4,6 @@ The environment variable is read once at import time, because many timeouts are 
 non-numeric value is ignored here. It is reported later, when `Settings` is loaded.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from typing import Final

@@ -1,7 +1,5 @@
 """Find out how far root's rights reach, which is less far in a user namespace (user_namespaces(7))."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Run a function in a background thread on request, and retry the function after an error."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

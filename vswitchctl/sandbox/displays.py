@@ -4,8 +4,6 @@ Inside, it is a socket in the private /tmp, which programs reach from any networ
 other user can open. The relay adds no credentials, so a program still needs the user's cookie.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import Counter
 from collections.abc import Iterator

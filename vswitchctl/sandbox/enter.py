@@ -3,8 +3,6 @@
 Only a child can enter a PID namespace, so this process stays and stands in for the command.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

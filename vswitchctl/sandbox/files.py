@@ -1,7 +1,5 @@
 """Give a sandbox the host's files, except those through which daemons and apps find each other."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final
@@ -60,7 +58,7 @@ def _hide_app_sockets() -> None:
     try:
         directory = Path.home() / ".vswitchctl"
         directory.mkdir(mode=0o700, exist_ok=True)
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         SPARE_HOME.mkdir()
     else:
         mount("tmpfs", str(directory), "tmpfs", "mode=700")

@@ -3,8 +3,6 @@
 A file or directory is a bind mount, because `cp -r`, `mv` and `tar` would take a link instead of its content.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The kernel then kills all other processes in them. Standard input is the socket 
 This process must run no other program, because that would inherit its AppArmor profile.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

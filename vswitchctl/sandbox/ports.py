@@ -1,7 +1,5 @@
 """Relay a port of the host's loopback address into a sandbox, for the sandbox's owner alone."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

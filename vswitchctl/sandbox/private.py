@@ -1,7 +1,5 @@
 """Start a sandbox for one Python client, whose own process stays outside."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 from collections.abc import Iterator

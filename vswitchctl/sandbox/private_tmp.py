@@ -3,8 +3,6 @@
 Mininet, tmux and handouts use fixed names there, and Mininet's clean-up deletes by pattern.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Supply the programs with which Mininet and the commands of a handout run unedited in a sandbox."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

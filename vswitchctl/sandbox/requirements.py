@@ -1,7 +1,5 @@
 """Say what a host lacks for a sandbox, and what its administrator must do."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

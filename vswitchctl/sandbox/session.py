@@ -1,7 +1,5 @@
 """Find or create a user's sandbox, and keep it alive with a connection to its init process."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

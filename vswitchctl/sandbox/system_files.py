@@ -3,8 +3,6 @@
 An overlay would not do, because it refuses to change a file whose owner the user namespace does not know.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

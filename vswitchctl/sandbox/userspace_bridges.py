@@ -4,8 +4,6 @@ A bridge gets the userspace datapath, which needs no kernel module. That datapat
 so the senders must complete their checksums (docs/design/datapaths.md).
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Choose addresses for a new topology: the router's outside address, and unused subnets for the VMs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network

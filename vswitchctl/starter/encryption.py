@@ -1,7 +1,5 @@
 """Decide whether the tunnels of a new topology are encrypted."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple

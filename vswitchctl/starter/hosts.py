@@ -1,7 +1,5 @@
 """Choose the hosts of a new topology, and their tunnel addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv4Network, ip_interface

@@ -1,7 +1,5 @@
 """Compute the values for a topology template from the options of `init` and the host's configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, ip_network

@@ -6,8 +6,6 @@ address when the lease expires. The userspace datapath avoids this problem, beca
 leaves the addresses on the NIC.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Load, check, build, convert and draw topologies. docs/reference/topology.md describes the file format."""
 
-from __future__ import annotations
-
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.topology.builder import TopologyBuilder
 from vswitchctl.topology.document import Document, Finding

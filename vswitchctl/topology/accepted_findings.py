@@ -1,14 +1,10 @@
 """Find the warnings about a file that its plan lists as accepted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from vswitchctl.model.views.plan import PlanView
-    from vswitchctl.model.views.warnings import WarningView
-    from vswitchctl.topology.document import Finding
+lazy from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.model.views.warnings import WarningView
+lazy from vswitchctl.topology.document import Finding
 
 
 def without_accepted(findings: Iterable[Finding], plan: PlanView) -> tuple[Finding, ...]:

@@ -1,7 +1,5 @@
 """Find the fixed addresses that libvirt cannot give to the VMs of an adopted network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 

@@ -1,7 +1,5 @@
 """Find what libvirt says about the adopted networks of a topology."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

@@ -4,12 +4,10 @@ The file says only which network is adopted. The effective topology also has its
 host's addresses, so that no other code has to ask libvirt. See docs/design/adoption.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_interface, ip_network
-from typing import Any, TypeVar
+from typing import Any
 
 from vswitchctl.model.document.interfaces import Interface, PortGroup
 from vswitchctl.model.document.links import Link, link_id
@@ -32,8 +30,6 @@ _SECTIONS = ("networks", "nodes", "links", "routers", "hosts")
 
 _KINDS: dict[str, type[Adopted]] = {"": IsolatedAdopted, "route": RoutedAdopted, "open": RoutedAdopted}
 """The class of `adopted` for each of libvirt's forward modes other than NAT."""
-
-_Settings = TypeVar("_Settings", Interface, PortGroup)
 
 
 class AdoptedNetworks:
@@ -147,7 +143,7 @@ class _Completion:
             self._networks[name] = _with_addresses(self._networks[name], facts)
             self._set_bridge(name, facts.bridge)
 
-    def _detach_open_acls(self, settings: _Settings) -> _Settings:
+    def _detach_open_acls[Settings: (Interface, PortGroup)](self, settings: Settings) -> Settings:
         """Leave out ACLs without a real rule, because even those drop some frames that a bridge passes."""
         if settings.acls and not settings.audit and self._unattached.issuperset(settings.acls):
             return settings.model_copy(update={"acls": ()})

@@ -3,8 +3,6 @@
 This is the only code that knows a former default. See docs/design/topology-keys.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Load a topology from a file or a string, and report all errors and warnings with their line numbers."""
 
-from __future__ import annotations
-
 from pathlib import Path as FilePath
 
 from vswitchctl.topology.document import Document

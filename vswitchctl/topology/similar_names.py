@@ -1,7 +1,5 @@
 """Suggest corrections for misspelled names ("did you mean ...?")."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Collection, Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Find the rules that cannot apply to a NIC that must stay in the bridge of an adopted network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from vswitchctl.model.document.topology import Topology

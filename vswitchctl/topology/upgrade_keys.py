@@ -1,7 +1,5 @@
 """Add the keys of an upgrade to a topology, and take them out again. See docs/design/topology-keys.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any

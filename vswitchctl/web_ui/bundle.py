@@ -5,8 +5,6 @@ use this module to build them. The module imports only the standard library, bec
 `scripts/build-web-ui` run before vswitchctl is installed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Send the web UI's requests to any running daemon, so that the UI survives the loss of a host."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Mapping
 from pathlib import Path

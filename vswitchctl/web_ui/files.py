@@ -4,8 +4,6 @@ The files need no authentication, because they contain no user data. The web UI'
 authenticated like all other API requests.
 """
 
-from __future__ import annotations
-
 from functools import cache
 
 from starlette.datastructures import Headers

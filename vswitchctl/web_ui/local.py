@@ -7,8 +7,6 @@ prints a link that contains the key. The key is not a cookie, because a browser 
 forged requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

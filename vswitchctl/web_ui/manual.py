@@ -1,7 +1,5 @@
 """Serve the manual, which scripts/build-manual has built as a site, beside the web UI."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from pathlib import Path

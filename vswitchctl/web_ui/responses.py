@@ -1,7 +1,5 @@
 """Build the HTTP responses for the static files of the web UI and of the manual."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A private Open vSwitch on the dummy datapath, with one bridge and no ports."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

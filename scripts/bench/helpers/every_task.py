@@ -4,8 +4,6 @@ The tasks name the objects of `seeded_site.py`, and the files that `everything.p
 reading route or a method of the client is missing here, tests/unit/tooling/test_timed_tasks.py fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vswitchctl.cli.show.catalog import CATALOG

@@ -5,20 +5,16 @@ hundreds of them fit on a small machine. Their NICs have the default offloads of
 datapath vswitchctl adds a veth pair for each (see docs/design/datapaths.md), which OVN does not.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import libvirt
 
 from tests.support.vms.domain import Nic
 from vswitchctl.lab.libvirt import SOCKET
 from vswitchctl.lab.machine import Machine
-
-T = TypeVar("T")
 
 CONCURRENT_CALLS = 10
 
@@ -43,7 +39,7 @@ class Vm(NamedTuple):
         return f"guest{self.number}"
 
 
-def for_each(action: Callable[[Vm], T], vms: Iterable[Vm]) -> list[T]:
+def for_each[T](action: Callable[[Vm], T], vms: Iterable[Vm]) -> list[T]:
     """Call `action` for several VMs at a time."""
     with ThreadPoolExecutor(CONCURRENT_CALLS) as threads:
         return list(threads.map(action, vms))

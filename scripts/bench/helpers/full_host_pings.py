@@ -1,7 +1,5 @@
 """Find out with real packets when the ports of the VMs in `full_host.py` begin to work."""
 
-from __future__ import annotations
-
 import select
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Migrates VMs under traffic, and collects the observations of their peers and of QEMU."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -4,8 +4,6 @@ The arguments are the address and the port of the forward. The program prints 'r
 port 5000, and runs until SIGTERM.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 import time

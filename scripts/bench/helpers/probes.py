@@ -4,8 +4,6 @@ The program prints 'ready' after the first reply, and {"sent": [time], "answers"
 end. Times are nanoseconds since 1970. The kernel stamps the replies, so a delay of this process is left out.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import signal

@@ -4,8 +4,6 @@ Every site has the tenant t1 with the namespaces t1-1 and t1-2, the network and 
 the group and the QoS profile t1, and the linked bridges s1 and s2. The tasks can therefore name them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import Any, NamedTuple

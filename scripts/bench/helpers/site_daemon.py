@@ -6,8 +6,6 @@ for a query. It prints 'ready', and ends at SIGTERM.
 
 # ruff: noqa: E402  # The imports have the same order as in the real daemon.
 
-from __future__ import annotations
-
 import gc
 import sys
 from contextlib import closing

@@ -3,8 +3,6 @@
 The site must be alone in the benchmark's PID namespace, because all processes there are counted.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -5,8 +5,6 @@ real. The devices are simulated, because ovs-vswitchd would need hours to add te
 operations create none.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

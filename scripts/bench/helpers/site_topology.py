@@ -4,8 +4,6 @@ Each tenant has a web network and a database network, with DHCP, ACLs and source
 do not run. Each host also has one real namespace, called a probe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

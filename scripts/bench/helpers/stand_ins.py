@@ -1,7 +1,5 @@
 """Stand-ins for the netlink and OVSDB drivers: changes apply in memory, and no devices are created."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from typing import Any

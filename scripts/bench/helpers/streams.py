@@ -4,8 +4,6 @@ The program listens on TCP port 5000 and UDP port 5001, over IPv4 and IPv6. It t
 until SIGTERM.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import suppress

@@ -3,8 +3,6 @@
 One thread runs both ends, so a machine with two cores has the other one free for ovs-vswitchd.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Reads the CPU time and the memory of processes."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

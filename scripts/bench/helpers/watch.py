@@ -1,7 +1,5 @@
 """Records the changes of a bridge's flows with `ovs-ofctl monitor`, independently of the daemon."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ Ports have port security, as ours do. A NAT router has a distributed gateway por
 port forward is a load balancer with one backend.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager

@@ -3,8 +3,6 @@
 All of them use the ovs-vswitchd that also has our bridge, so they share its ports and its load.
 """
 
-from __future__ import annotations
-
 from tests.support.lab.labs import Lab
 from tests.support.traffic.tcp_path import PORT
 

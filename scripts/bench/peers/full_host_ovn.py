@@ -4,8 +4,6 @@ libvirt itself adds each TAP device to OVN's bridge, and copies the `interfaceid
 to `external_ids:iface-id`, which names the logical port. The commands are described in ovn-nbctl(8).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

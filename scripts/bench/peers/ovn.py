@@ -4,8 +4,6 @@ A private Open vSwitch, both databases, ovn-northd and ovn-controller start as w
 directory. They come from Debian's packages ovn-central and ovn-host, whose own services must not run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

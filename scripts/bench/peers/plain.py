@@ -4,8 +4,6 @@ All tunnels lead to the third host, because learning bridges must not form a rin
 lets a VM open connections and receive pings, and refuses connections to it.
 """
 
-from __future__ import annotations
-
 from scripts.bench.helpers.moving import PEER, Way
 from tests.support.migration.guests import GuestLab
 

@@ -7,8 +7,6 @@ As in vswitchctl's site, the hosts share a LAN, and up to eight of them can take
 detects a failure with BFD in its tunnels, which cross that LAN (see "Gateway_Chassis TABLE" in ovn-nb(5)).
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ ovn-northd, of which one is active. The arrangement and the ports are those of t
 ovn-ctl(8), and the certificates are of the same kind as those of vswitchctl's hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The rows of the table in docs/reference/performance.md, and the benchmark that measures each row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 

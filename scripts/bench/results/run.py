@@ -1,7 +1,5 @@
 """Runs one benchmark as a command, and reads the results from its last line."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Sequence

@@ -4,8 +4,6 @@
 the ratios. Absolute times are not compared, because they depend on the machine.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys

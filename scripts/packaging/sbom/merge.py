@@ -1,7 +1,5 @@
 """Merge the CycloneDX lists of cyclonedx-py and npm into one for a package. The script `write` runs this."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

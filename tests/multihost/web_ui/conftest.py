@@ -1,7 +1,5 @@
 """The lab and the browser that the tests of the web UI share. Each test leaves the lab as it found it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

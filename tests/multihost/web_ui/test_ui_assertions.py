@@ -1,7 +1,5 @@
 """The web UI shows the result of each assertion, and its editor cannot break one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """An operator takes a VM from audit mode to enforced rules in the web UI."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

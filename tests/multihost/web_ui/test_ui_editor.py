@@ -1,7 +1,5 @@
 """An operator changes a running site in the web UI."""
 
-from __future__ import annotations
-
 import re
 import sys
 import time

@@ -1,7 +1,5 @@
 """The map and the path of a packet show real faults at their places."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

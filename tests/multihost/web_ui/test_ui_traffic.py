@@ -1,7 +1,5 @@
 """The web UI shows real traffic with its verdict and rule, and the path of a packet, on a physical LAN."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

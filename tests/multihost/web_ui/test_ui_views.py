@@ -1,7 +1,5 @@
 """The views and actions of the web UI give the right answers for a real site, also while parts of it fail."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Runs the real command line as a person does: in a process of its own, on a terminal or not."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

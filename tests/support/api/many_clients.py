@@ -3,8 +3,6 @@
 Of a query of flows, what is kept is which generations of the rule its flows are of; of all else, the status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Captures for the API tests that have no host. Each capture ends at once, without packets."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.capture.stream import CaptureStream
 from vswitchctl.model.views.capture import CaptureRequest
 

@@ -1,7 +1,5 @@
 """Where tokens are kept while a test is about HTTP; the intent database keeps them in tests/dataplane."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vswitchctl.errors import Conflict, NotFound

@@ -1,7 +1,5 @@
 """Parses the reply of /metrics as Prometheus does."""
 
-from __future__ import annotations
-
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.daemon.stack import Stack

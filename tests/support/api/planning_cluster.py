@@ -1,7 +1,5 @@
 """Hosts with the real API and the real planner. The hosts have no devices, so all devices are drift."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 from collections.abc import Collection, Mapping

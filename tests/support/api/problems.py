@@ -1,7 +1,5 @@
 """Checks the problem documents with which the REST API reports errors."""
 
-from __future__ import annotations
-
 import httpx
 
 from vswitchctl.model.views.common import Problem

@@ -1,7 +1,5 @@
 """A daemon's REST API at its Unix socket, as `curl --unix-socket` has it."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The table of all calls of the REST API, with the roles that may make each call."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

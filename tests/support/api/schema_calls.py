@@ -3,8 +3,6 @@
 Of each answer must hold: no error of the server, and a status, headers, media type and body of the document.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -205,7 +203,7 @@ def _bound(made: Made) -> None:
 def _number(value: Any) -> float:
     try:
         return float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 0.0
 
 

@@ -1,7 +1,5 @@
 """The REST API over a MemoryService on a real unix socket, and documents to send to it."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

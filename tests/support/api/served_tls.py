@@ -1,7 +1,5 @@
 """The REST API by TLS over loopback, with tokens of every kind, and a certificate made for it."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Iterator

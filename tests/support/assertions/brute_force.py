@@ -3,8 +3,6 @@
 The model follows the manual, and imports nothing from vswitchctl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cache

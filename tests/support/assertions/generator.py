@@ -1,7 +1,5 @@
 """Makes up small topologies, in which every address of a VM can be tried, and assertions about them."""
 
-from __future__ import annotations
-
 from random import Random
 
 NETWORKS = {"web": 1, "db": 2}

@@ -1,7 +1,5 @@
 """Runs ovs-appctl on the Open vSwitch of a running stack."""
 
-from __future__ import annotations
-
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 

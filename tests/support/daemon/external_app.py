@@ -3,8 +3,6 @@
 A bridge gets a flow of it only where its name begins with 'odd'.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Before the command does anything, it forks a *starter*. The starter forks the da
 the commands on a lab's hosts, so these inherit neither the threads nor the state of the command.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import json

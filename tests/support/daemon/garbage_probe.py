@@ -1,7 +1,5 @@
 """Count the objects in the daemon that only the garbage collector can free, because they are in cycles."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Change the intent database while the daemon is stopped, so that it sees only the final state."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

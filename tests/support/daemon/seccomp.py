@@ -1,7 +1,5 @@
 """Compile system call filters to BPF programs with libseccomp."""
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import os

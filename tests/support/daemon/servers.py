@@ -1,7 +1,5 @@
 """Servers that `vswitchctl up` started: end them as a crash does, and see them come back."""
 
-from __future__ import annotations
-
 from tests.support.daemon.stack import Stack, kill
 from tests.support.waiting import until
 

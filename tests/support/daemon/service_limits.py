@@ -3,8 +3,6 @@
 The meaning of each setting is from systemd.exec(5). `service_site/sitecustomize.py` applies the limits.
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 import json

@@ -4,8 +4,6 @@ Starting a daemon costs more than most tests do, so the tests of a run share one
 daemon's past, such as generations or events, or that changes its settings, needs `fresh_stack`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """A whole vswitchctl, as a person would start it: `vswitchctl up`, in directories of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -125,7 +123,7 @@ def machine() -> dict[str, list[str]]:
         if entry.name.isdigit():
             try:
                 command = (entry / "cmdline").read_bytes().replace(b"\0", b" ").decode().rstrip()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             if "ovs" in command.split(" ")[0] or any(one in command for one in OURS):
                 processes.append(command)

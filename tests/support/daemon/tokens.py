@@ -1,7 +1,5 @@
 """Reach a daemon as a remote viewer does, over TLS and with a token."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 

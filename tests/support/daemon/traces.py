@@ -1,7 +1,5 @@
 """Requests a trace from the REST API of a running stack."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.daemon.stack import Stack

@@ -1,7 +1,5 @@
 """Two hosts of one intent database: network namespaces joined by a veth pair, a daemon in each."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The web UI and the shell of a daemon that a test has started, for the scenarios of the forms."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Certificate authorities for tests, and certificates of theirs, good and bad."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path

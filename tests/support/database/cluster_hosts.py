@@ -1,7 +1,5 @@
 """Hosts with a member of the intent database each, on loopback addresses of their own."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

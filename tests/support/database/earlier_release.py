@@ -1,7 +1,5 @@
 """Make the topologies in a database look as if release 0.13.0 had stored them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vswitchctl.drivers.processes.database_copy import DATABASE, transact

@@ -4,8 +4,6 @@ The arguments are the run directory, the state directory, and a folder with the 
 gets the host's `saved` rows and a `backup.db`, after which the token 'leaver' is revoked.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """A private ovsdb-server with the intent database, in a file or as a cluster of one, that tests can end."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A host that reports one VM to a real intent database. The test sets the state of the VM."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

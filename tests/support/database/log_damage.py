@@ -1,7 +1,5 @@
 """What a power cut or a bad disk can do to the log of a stopped member."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A link between a client and a real ovsdb-server that can lose a reply or delay a transaction."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select

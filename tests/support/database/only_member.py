@@ -1,7 +1,5 @@
 """The only member of a cluster, with a real database and the membership service on the loopback device."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

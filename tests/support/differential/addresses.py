@@ -3,8 +3,6 @@
 Every prefix and every port range has an edge between two of the addresses or ports that `packets` tries.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 PORTS = range(20, 25)

@@ -1,7 +1,5 @@
 """Judge `never` and `always` by asserting each single connection, and those of larger selections."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import permutations, product

@@ -1,7 +1,5 @@
 """Compare the fates of the packets before and after a change, which may renumber an endpoint."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

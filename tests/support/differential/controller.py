@@ -1,7 +1,5 @@
 """A minimal OpenFlow 1.3 controller, which lets each of its bridges act as a learning switch."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

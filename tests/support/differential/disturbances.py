@@ -1,7 +1,5 @@
 """Add a stopped endpoint, a lost virtual IP, mirrors or rules for the way out to a random topology."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """A topology file that is being edited, with the steps that several edits share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random

@@ -3,8 +3,6 @@
 The file does not decide what that endpoint does, so an answer may be undecided, but it may not be false.
 """
 
-from __future__ import annotations
-
 import copy
 from random import Random
 

@@ -1,7 +1,5 @@
 """Judge `validate --failures` and `link down` by the packets that a held link loses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product

@@ -1,7 +1,5 @@
 """Apply a random history, and judge what `trace` and `history` say about it by the packets of each step."""
 
-from __future__ import annotations
-
 import copy
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Judge the interruptions of a plan by TCP connections that stay open during the change."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterable, Sequence

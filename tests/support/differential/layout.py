@@ -1,7 +1,5 @@
 """Read from a random topology who has which address, without the help of the product."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The namespace of the internet routes between the outside networks, a physical LA
 uses a router of the topology as its gateway, and the host's second network uses the host.
 """
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Send real packets between all endpoints and the outside, and record where each arrives and who answers."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Judge the list of traffic that the daemon's plan shows to the user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 

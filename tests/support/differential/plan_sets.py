@@ -1,7 +1,5 @@
 """Judge the sets behind a plan: a packet changes its fate exactly if they contain it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 

@@ -3,8 +3,6 @@
 A key is written as `DEFINITION.KEY`, with the name of its definition in the JSON Schema.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Open many sockets in the namespaces, and handle their events."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Judge `status`, which must name a held link, and must find no problem while the packets arrive."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from tests.support.daemon.stack import Stack

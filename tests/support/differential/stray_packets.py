@@ -1,7 +1,5 @@
 """Send packets that open no connection: forged, tagged, broadcast and link-local ones, and twin pings."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Count the answers that were compared with real packets, and collect the wrong ones."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Judge `trace` by the real fates of some packets."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from itertools import cycle

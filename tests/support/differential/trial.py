@@ -1,7 +1,5 @@
 """Apply a random topology and its changes, and let each judge compare the answers with the packets."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Callable

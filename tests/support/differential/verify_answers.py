@@ -1,7 +1,5 @@
 """Judge `verify` by the real connections, also while a foreign flow leaks packets between two tenants."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Iterator

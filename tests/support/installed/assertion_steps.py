@@ -1,7 +1,5 @@
 """The step of the site test that protects the VMs with assertions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

@@ -1,7 +1,5 @@
 """The step of the site test that derives an ACL rule from recorded traffic."""
 
-from __future__ import annotations
-
 import yaml
 
 from tests.support.installed.changed_file import changed_file

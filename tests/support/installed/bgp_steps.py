@@ -1,7 +1,5 @@
 """The step of the site test that announces a subnet and a NAT address with BGP."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

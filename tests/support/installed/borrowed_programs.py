@@ -1,7 +1,5 @@
 """Run the firewalls and the resolver of a prepared root in the network namespace of a test."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The step of the site test that captures packets."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.support.installed.site import DATABASE_ADDRESS, ECHO_PORT, Site

@@ -1,7 +1,5 @@
 """A temporary change of the topology file that the site test applies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The checkout, and the Debian releases for which it can build a package."""
 
-from __future__ import annotations
-
 import platform
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The step of the site test for the health checks of port forwards."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from typing import Any

@@ -1,7 +1,5 @@
 """The steps of the site test that form the cluster and replace its first host."""
 
-from __future__ import annotations
-
 from tests.support.documents import block
 from tests.support.installed.host import Host
 from tests.support.installed.silence import accept_the_clock, standing_warnings

@@ -1,7 +1,5 @@
 """Collect the logs and thread stacks that explain why a test failed on a host."""
 
-from __future__ import annotations
-
 import time
 
 from tests.support.diagnostics import catches_dump_signal

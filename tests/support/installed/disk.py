@@ -1,7 +1,5 @@
 """The disk of a host: a Debian root directory with a private, writable layer."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

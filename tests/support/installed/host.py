@@ -1,7 +1,5 @@
 """A host: a disk that is booted with systemd in its own namespaces and cgroup."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

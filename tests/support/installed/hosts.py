@@ -1,7 +1,5 @@
 """The hosts of one test, which are powered off and deleted together."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

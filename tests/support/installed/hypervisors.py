@@ -1,7 +1,5 @@
 """What an administrator sets up on a hypervisor apart from vswitchctl: its network, and libvirt."""
 
-from __future__ import annotations
-
 from tests.support.installed.host import Host
 
 # A host has no cgroup controllers, and may not create device nodes for QEMU or load AppArmor profiles.

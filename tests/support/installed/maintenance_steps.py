@@ -1,7 +1,5 @@
 """The steps of the site test that reboot hosts under traffic. Both VMs run on hv1 before and after."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The step of the site test that mirrors traffic, as in docs/how-to/capture-packets.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

@@ -3,8 +3,6 @@
 These are the network managers of the newest Debian release, and dhcpcd and AppArmor for this machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

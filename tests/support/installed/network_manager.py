@@ -1,7 +1,5 @@
 """A host whose addresses NetworkManager configures, as on RHEL and Fedora."""
 
-from __future__ import annotations
-
 from tests.support.installed.host import Host
 from tests.support.installed.roots import Role
 

@@ -1,7 +1,5 @@
 """The OVSDB programs of each Debian release, which run on this machine from a cached root directory."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

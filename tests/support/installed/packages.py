@@ -1,7 +1,5 @@
 """Build the Debian package from the checkout, and detect a package that is older than its source."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import shutil

@@ -1,7 +1,5 @@
 """The steps of the site test that cut the power of all hosts. Both VMs run on hv1 before and after."""
 
-from __future__ import annotations
-
 import time
 
 from tests.support.installed.site import (

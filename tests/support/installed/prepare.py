@@ -1,7 +1,5 @@
 """Build and download what the acceptance tests need, because the tests themselves have no network."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

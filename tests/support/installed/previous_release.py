@@ -1,7 +1,5 @@
 """The Debian package of the previous release, which is built from its commit once and then cached."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

@@ -4,8 +4,6 @@ The switches run on their own host, without vswitchctl. The VLAN switch is a pla
 because not every kernel has 802.1Q devices.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable
 from pathlib import Path

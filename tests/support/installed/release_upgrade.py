@@ -1,7 +1,5 @@
 """Upgrade a running host from Debian 12 to 13, as docs/how-to/upgrade.md describes."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The step of the site test that destroys all hosts, and restores the site from a backup."""
 
-from __future__ import annotations
-
 import json
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Cached Debian root directories from which hosts boot. None of them contains vswitchctl."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import shlex

@@ -1,7 +1,5 @@
 """The step of the site test that exports sFlow samples."""
 
-from __future__ import annotations
-
 from tests.support.installed.changed_file import changed_file
 from tests.support.installed.site import DATABASE_ADDRESS, HTTP_PORT, Site, fetch_vm_name
 from tests.support.traffic.sflow_collector import Sample, collecting

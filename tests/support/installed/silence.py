@@ -1,7 +1,5 @@
 """Checks that the site test's hosts print no warning while they are healthy."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator

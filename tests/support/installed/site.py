@@ -1,7 +1,5 @@
 """The equipment of the site test, and the checks that its steps share. Every check uses real packets."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """TCP sockets of the test process that belong to the network namespace of a simulated server."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import socket

@@ -1,7 +1,5 @@
 """The implementation of scripts/try-package: install a package on a bare Debian, boot it and use it."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess

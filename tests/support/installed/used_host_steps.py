@@ -1,7 +1,5 @@
 """Steps of the site test for hosts that are already in use, with firewalls and a VM on a Linux bridge."""
 
-from __future__ import annotations
-
 from tests.support.documents import block
 from tests.support.installed.hypervisors import configure_nic
 from tests.support.installed.network_manager import ignore_veth_devices_except

@@ -1,7 +1,5 @@
 """A VM that virt-install creates on a host. It boots the kernel and initramfs of scripts/guest."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.installed.host import Host

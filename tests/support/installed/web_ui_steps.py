@@ -1,7 +1,5 @@
 """The step of the site test that loads the web UI and the manual from the installed package."""
 
-from __future__ import annotations
-
 import httpx
 
 from tests.support.installed.site import Site

@@ -4,8 +4,6 @@
 - If `always` holds, real sockets must connect. Otherwise its example must get no reply.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from collections import Counter

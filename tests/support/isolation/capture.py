@@ -1,7 +1,5 @@
 """Runs a packet capture through the API while the stations send."""
 
-from __future__ import annotations
-
 import json
 import struct
 from base64 import b64decode

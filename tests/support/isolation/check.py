@@ -1,7 +1,5 @@
 """Runs one example: applies the file, proves that the listeners work, sends probes and judges arrivals."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Adds rules with a DNS name to an example. Their resolver replies with every address of the probes."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address, ip_network
 
 from tests.support.isolation.generator import generate_with_exits

@@ -1,7 +1,5 @@
 """Generates a valid topology from a seed, and chooses the stations that misbehave."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from ipaddress import ip_network

@@ -1,7 +1,5 @@
 """Listens at every station, in every DHCP service, in the underlay and in the IP stack of every host."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Describes a generated topology in the terms that the oracle needs. This module imports no product code."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any, Literal

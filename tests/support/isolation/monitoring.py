@@ -1,7 +1,5 @@
 """Adds mirrors, audit mode, health checks, sFlow and a capture to a generated topology."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import permutations, product
 from random import Random

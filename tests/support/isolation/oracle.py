@@ -5,8 +5,6 @@ and docs/concepts/routing.md. The oracle uses neither the compiler nor
 `verify`. The oracle is conservative: it accepts an arrival if the manual leaves any doubt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 

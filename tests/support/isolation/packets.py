@@ -1,7 +1,5 @@
 """Builds frames that carry a mark, and reads the headers of the frames that arrive."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Chooses the packets that a misbehaving station sends. The choice ignores what the file allows."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Sets up the hosts and the external machines of an example, and reads their addresses from the kernel."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -9,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pyroute2 import netns
 
@@ -22,8 +20,6 @@ from tests.support.lab.labs import Lab
 from tests.support.waiting import until
 from vswitchctl.lab.lab import LABS, UNDERLAY
 from vswitchctl.lab.machine import Machine
-
-Result = TypeVar("Result")
 
 MANAGEMENT_DEVICE = "site0"
 """Each host has a management LAN behind this device. The topology file does not mention that LAN."""
@@ -50,7 +46,7 @@ class Namespace:
 
     file: Path
 
-    def call(self, function: Callable[[], Result]) -> Result:
+    def call[Result](self, function: Callable[[], Result]) -> Result:
         """Call the function in a thread that enters the namespace and ends afterwards."""
 
         def enter_and_call() -> Result:

@@ -1,7 +1,5 @@
 """Change the management addresses of lab hosts, and check the cluster without asking its status."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.lab.labs import Lab

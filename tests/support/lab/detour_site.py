@@ -1,7 +1,5 @@
 """A lab whose hosts have both a physical LAN and an overlay, with traffic that crosses every part of it."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Real DHCP clients on the machines of a `Site`. They see neither the files nor the bus of this machine."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks a rule with a DNS name for a namespace that moves between the hosts of a lab."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from functools import partial
 

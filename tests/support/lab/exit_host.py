@@ -1,7 +1,5 @@
 """Gives a lab host a provider, and checks a router that reaches the outside through that host."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from functools import partial
 

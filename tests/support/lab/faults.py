@@ -1,7 +1,5 @@
 """Changes the topology of the lab, and checks that a fault costs no packets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

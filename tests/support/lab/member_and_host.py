@@ -1,7 +1,5 @@
 """A lab with the database member hv1 and the ordinary host hv2."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

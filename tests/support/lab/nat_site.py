@@ -1,7 +1,5 @@
 """A lab whose hosts share a NAT gateway, with a router outside."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

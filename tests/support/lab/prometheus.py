@@ -41,7 +41,7 @@ def _relay(lab):
         def do_GET(self):
             try:
                 text = scrape(lab, self.path[1:])
-            except (httpx.HTTPError, OSError):
+            except httpx.HTTPError, OSError:
                 self.send_error(503)
                 return
             self.send_response(200)

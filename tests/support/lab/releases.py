@@ -1,7 +1,5 @@
 """Install an earlier release, so that a lab can start with it."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

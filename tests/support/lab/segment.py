@@ -1,7 +1,5 @@
 """Three hosts on one segment: a daemon and an Open vSwitch of its own in each of three network namespaces."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tempfile

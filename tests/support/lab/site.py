@@ -4,8 +4,6 @@ An Open vSwitch that learns by itself (NORMAL), without a line of ours. Between 
 physical switch, a Linux bridge, and `moves` counts the MAC addresses that change their port there.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import select

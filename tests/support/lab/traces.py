@@ -1,7 +1,5 @@
 """Traces packets across the hosts of a lab."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

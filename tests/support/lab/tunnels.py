@@ -1,7 +1,5 @@
 """Builds and applies a topology whose hosts are joined by tunnels."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

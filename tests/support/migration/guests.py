@@ -1,7 +1,5 @@
 """A lab whose hosts run guests, and move them as virsh does."""
 
-from __future__ import annotations
-
 import csv
 import re
 import subprocess

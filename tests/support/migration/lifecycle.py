@@ -1,7 +1,5 @@
 """What libvirt says of a guest, as it happens: by that, and by no clock, tests know how far a move is."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -16,8 +16,6 @@ at: the time in seconds
 'flood ADDRESS' has it send 2 Mbit/s there from ANSWERED, 'flood' no more, and 'forget' forget what it heard.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """A variant of the migration topology that uses a physical LAN instead of tunnels."""
 
-from __future__ import annotations
-
 import yaml
 
 from tests.support.migration.guests import GuestLab

@@ -1,7 +1,5 @@
 """Reads the history of migrations from a host of the lab."""
 
-from __future__ import annotations
-
 import json
 
 from tests.support.migration.guests import GuestLab

@@ -1,7 +1,5 @@
 """What a guest and its peer say to each other while it moves, and what it says that nobody may hear."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

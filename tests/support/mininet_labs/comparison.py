@@ -1,7 +1,5 @@
 """Runs a script on scratch files, in a mount namespace whose root file system is read-only."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls `import mininet` in the current directory."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes random Mininet scripts. Their paths stay in the working directory even if a value is missing."""
 
-from __future__ import annotations
-
 from random import Random
 
 HOSTS = ("h1", "h2", "h3")

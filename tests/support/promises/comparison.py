@@ -1,7 +1,5 @@
 """Finds the promises that the code does not keep, unless the changelog announces that."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

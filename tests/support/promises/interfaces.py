@@ -4,8 +4,6 @@ The reference pages are generated from the same commands, routes, keys, settings
 of the API, the manual refers to the OpenAPI document.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from types import ModuleType

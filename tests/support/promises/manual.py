@@ -1,7 +1,5 @@
 """Reads the code that the user manual shows. The design pages are for maintainers, and promise nothing."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 

@@ -8,8 +8,6 @@ A claim holds if the current code makes the same claim. The exception is `requir
 the current code requires less.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple

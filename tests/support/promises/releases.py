@@ -4,8 +4,6 @@
 a number if that version was recorded again.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.paths import ROOT

@@ -1,7 +1,5 @@
 """Lists the objects of a JSON Schema by their paths, because users never see the names of the models."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

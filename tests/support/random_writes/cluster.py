@@ -1,7 +1,5 @@
 """Send random requests to random members, under faults, and compare each result with a plan."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -1,7 +1,5 @@
 """What must be true of the stored topologies, and of the older versions that lagging hosts still run."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Plans and applies the layouts of the routine work, and collects what each plan announces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import yaml

@@ -1,7 +1,5 @@
 """A real VM of the routine work, which joins a network through libvirt and never announces its address."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from itertools import count

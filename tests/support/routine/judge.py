@@ -1,7 +1,5 @@
 """Compares what an operation has announced with what has happened to each stream."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple

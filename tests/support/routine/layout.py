@@ -1,7 +1,5 @@
 """Describes the topology of the routine work, and the paths on which it carries traffic."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

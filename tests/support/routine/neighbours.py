@@ -1,7 +1,5 @@
 """Checks that a VM is reached from machines that, like routers, keep their ARP entries for hours."""
 
-from __future__ import annotations
-
 from pathlib import Path as File
 
 from tests.support.commands import run

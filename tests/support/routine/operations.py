@@ -1,7 +1,5 @@
 """The routine work of an operator. Each operation returns what its plan or its command has announced."""
 
-from __future__ import annotations
-
 import json
 import string
 import time

@@ -1,7 +1,5 @@
 """Checks that the daemons' logs and the history of migrations say nothing that has not happened."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.routine.layout import MISSING_VLANS, VLANS

@@ -1,7 +1,5 @@
 """The lab of the routine work, with its physical switch and the streams that run through it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

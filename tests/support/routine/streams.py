@@ -1,7 +1,5 @@
 """Holds a TCP connection on each path, and measures the gaps in a stream of UDP packets beside it."""
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

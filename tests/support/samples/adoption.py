@@ -1,7 +1,5 @@
 """The files that `adopt` proposes, and the topologies that libvirt's facts make of them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from ipaddress import IPv4Interface
 from unittest.mock import patch

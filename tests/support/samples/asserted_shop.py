@@ -1,7 +1,5 @@
 """A topology whose assertions hold, and a way to edit it and ask for the results."""
 
-from __future__ import annotations
-
 from vswitchctl.reachability.check import assertion_errors
 from vswitchctl.topology.load import load_text
 

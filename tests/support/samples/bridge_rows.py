@@ -1,7 +1,5 @@
 """Topologies whose bridges are linked in a row."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """A small topology with ACLs, DHCP and NAT, and edited versions of it for tests of plans."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.topology.load import load_text
 

@@ -1,7 +1,5 @@
 """A fixture with the compiled flows of an example topology."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.simulation.compiled import allocated

@@ -1,7 +1,5 @@
 """Small topologies in which two lists meet, so that a careless implementation costs their product."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

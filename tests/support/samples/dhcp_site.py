@@ -1,7 +1,5 @@
 """A topology with two routed networks, whose DHCP settings a test chooses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 MACS = {"web1": "02:00:00:00:00:11", "web2": "02:00:00:00:00:12"}

@@ -1,7 +1,5 @@
 """A topology file with many VMs, and random edits of such a file."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

@@ -1,7 +1,5 @@
 """A topology of two hosts with an encrypted overlay. In a lab, only hv1 is a member of the database."""
 
-from __future__ import annotations
-
 from typing import Any
 
 VNI = 77

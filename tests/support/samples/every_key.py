@@ -1,7 +1,5 @@
 """Topology files that use every key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 TEXTS = Path(__file__).with_suffix(".yaml").read_text().split("---\n")

@@ -1,7 +1,5 @@
 """A topology whose namespaces h1, h2 and so on share one bridge and one network."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """MAC addresses as a switch has learned or refused them."""
 
-from __future__ import annotations
-
 from tests.support.samples.address_owners import topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.connections import MacView

@@ -1,7 +1,5 @@
 """Objects that give fixed replies in place of libvirt's objects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 HERE = "/var/lib/libvirt/images"

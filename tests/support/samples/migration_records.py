@@ -1,7 +1,5 @@
 """Records of migrations as a host stores them in the intent database."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView

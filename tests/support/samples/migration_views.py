@@ -1,7 +1,5 @@
 """A finished migration as the REST API reports it."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from vswitchctl.model.views.migrations import MigrationView, Outcome, Step, StepView

@@ -1,7 +1,5 @@
 """A topology that names VMs as NETWORK/DOMAIN, and members that match those names."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.topology.joined_nics import with_joined_nics

@@ -1,7 +1,5 @@
 """A pool of addresses for source NAT."""
 
-from __future__ import annotations
-
 POOL = """
 name: pool
 tenants: {red: {}, site: {}}

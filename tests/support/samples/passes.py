@@ -1,7 +1,5 @@
 """Reconcile passes and their outcomes, which a test controls."""
 
-from __future__ import annotations
-
 import threading
 
 from vswitchctl.model.state.resources import Owner

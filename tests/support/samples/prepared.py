@@ -1,7 +1,5 @@
 """Prepare a change as the daemon does, but without a database."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from vswitchctl.changes.prepare import prepare

@@ -1,7 +1,5 @@
 """A topology in which the endpoints of two hosts have the same conntrack zone."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.topology.load import load_text
 

@@ -1,7 +1,5 @@
 """Topology files that use the short forms."""
 
-from __future__ import annotations
-
 SHORT_SITE = """\
 name: site
 hosts: [hv1, hv2, hv3]

@@ -1,7 +1,5 @@
 """Generate a site whose tenants share routers, NAT and next hops, and record what belongs to each of them."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from dataclasses import dataclass, field

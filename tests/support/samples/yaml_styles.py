@@ -1,7 +1,5 @@
 """Write a topology file again in the styles in which people and programs write YAML."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Applies a network with ACLs, and runs real clients and servers in its namespaces."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

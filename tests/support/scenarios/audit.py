@@ -1,7 +1,5 @@
 """A three-tier application in audit mode, and the checks that run on both datapaths."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Iterable, Iterator

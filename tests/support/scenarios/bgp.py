@@ -1,7 +1,5 @@
 """Runs the BGP examples of docs/how-to/route-between-networks.md with real BIRD daemons."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

@@ -1,7 +1,5 @@
 """Applies a topology with a bonded uplink, and disconnects members of the bond."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Capture the packets of a namespace. The scenario runs on both datapaths."""
 
-from __future__ import annotations
-
 import stat
 import subprocess
 import sys

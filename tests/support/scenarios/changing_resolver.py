@@ -1,7 +1,5 @@
 """A resolver that gives a new address for each lookup, and a client for a network's DNS service."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

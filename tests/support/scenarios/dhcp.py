@@ -1,7 +1,5 @@
 """Runs real DHCP and DNS clients in a namespace."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One network with DHCP on one bridge, whose endpoints a test can replace and renumber."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

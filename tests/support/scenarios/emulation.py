@@ -1,7 +1,5 @@
 """Builds topologies with emulated links, and measures their paths with real packets."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

@@ -1,7 +1,5 @@
 """Fabrics with paths of equal cost, and the traffic that shows how they share the load."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ The same steps run against a plain daemon, against a daemon with libvirt, and ag
 After each step, real packets confirm the result, and `export` must print exactly the expected text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Builds topologies whose bridges form a graph, and breaks their links."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterable, Iterator

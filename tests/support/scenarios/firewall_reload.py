@@ -1,7 +1,5 @@
 """Busy connections through a router with `through_host`, for tests that reload the host's firewall."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Web servers that fail on demand behind a port forward, and a client that sees which servers reply."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 import threading

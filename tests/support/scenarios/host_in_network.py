@@ -1,7 +1,5 @@
 """A topology in which the host itself is a member of a network."""
 
-from __future__ import annotations
-
 SITE = """
 name: lan
 tenants: {red: {}}

@@ -1,7 +1,5 @@
 """Endpoints that try to reach their host's IP stack. The tests of both datapaths use this scenario."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.commands import run

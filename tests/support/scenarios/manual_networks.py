@@ -1,7 +1,5 @@
 """The manual's examples of networks, with namespaces in the place of the VMs that would join them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

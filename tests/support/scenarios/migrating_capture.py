@@ -1,7 +1,5 @@
 """Capture the packets of a namespace while it migrates. The scenario runs on both datapaths."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.lab.labs import Lab

@@ -1,7 +1,5 @@
 """Check mirrors on one host, by comparing the frames on the sensors with the frames on the sources."""
 
-from __future__ import annotations
-
 import operator
 import socket
 from collections import Counter

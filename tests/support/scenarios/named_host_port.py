@@ -1,7 +1,5 @@
 """Let the daemon find the port of a shared NIC in the host's network configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

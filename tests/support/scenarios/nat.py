@@ -1,7 +1,5 @@
 """Applies the NAT example with an outside network, and runs real clients and servers in it."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

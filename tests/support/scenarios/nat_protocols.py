@@ -1,7 +1,5 @@
 """Send FTP, TFTP, fragments and ICMP errors through each kind of NAT, on either datapath."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -3,8 +3,6 @@
 The site's router forwards nothing, so only packets that take the direct path arrive.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterator

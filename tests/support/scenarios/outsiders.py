@@ -1,7 +1,5 @@
 """Namespaces that the topology does not declare, behind a Linux bridge or an uplink."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

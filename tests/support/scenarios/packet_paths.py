@@ -1,7 +1,5 @@
 """A client and a server for each way through a bridge, on which the work of the datapath is counted."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Checks that a sender learns the path MTU from its gateway."""
 
-from __future__ import annotations
-
 import re
 import socket
 from pathlib import Path

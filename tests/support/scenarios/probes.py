@@ -1,7 +1,5 @@
 """A site with two routed networks and an ISP, in which faults are planted around `trace --send`."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Random graphs of bridges with a controller, and random flows and groups for them."""
 
-from __future__ import annotations
-
 from random import Random
 
 import networkx as nx

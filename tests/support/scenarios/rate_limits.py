@@ -1,7 +1,5 @@
 """A topology with rate limits, a packet rate and storm control."""
 
-from __future__ import annotations
-
 LIMITS = """\
 name: limits
 tenants: {red: {}}

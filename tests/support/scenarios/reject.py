@@ -1,7 +1,5 @@
 """Applies a topology with rules that reject, and checks that connections are refused."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Turns a network namespace into a rented server: one NIC, one /32, one /64 and one permitted MAC address."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The apps of the guide on OpenFlow apps, and a controller that runs them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

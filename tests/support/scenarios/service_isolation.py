@@ -1,7 +1,5 @@
 """A network with DHCP and without a router, in which one endpoint misuses the DHCP and DNS service."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

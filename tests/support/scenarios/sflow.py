@@ -1,7 +1,5 @@
 """Sends packets through the topology of the sFlow guide, and reads their samples from a real collector."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 from collections.abc import Iterator

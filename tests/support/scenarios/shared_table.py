@@ -1,7 +1,5 @@
 """Two tenants whose interfaces share the conntrack table of one host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A userspace switch that caches no flows, so that a test can tell when a packet's journey is over."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """A rented server that already has servers and a management network, and a record of what reaches what."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

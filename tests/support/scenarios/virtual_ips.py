@@ -1,7 +1,5 @@
 """A topology with virtual IPs, and the announcements that move them between endpoints."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator

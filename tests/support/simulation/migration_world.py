@@ -1,7 +1,5 @@
 """Simulates three daemons that report what libvirt tells them about a VM."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.migrated_vms import CLUSTER, Move
 from vswitchctl.topology.queries.current_hosts import find_current_host, find_last_move
 from vswitchctl.vms.migration.state_machine import DesiredReports, Guest, GuestState, desired_reports

@@ -1,7 +1,5 @@
 """A lab for each template of `init`, with a guest on each host and a router outside."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The failures of each kind of site, and what the manual promises about them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import NamedTuple

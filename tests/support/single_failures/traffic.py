@@ -1,7 +1,5 @@
 """The connections of a site: from each host's guest to the outside, and to the guest of the next host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
@@ -45,7 +43,7 @@ class Traffic:
         hosts = site.hosts
         self.ways = [Way(host, OUTSIDE) for host in hosts]
         if len(hosts) > 1:
-            self.ways += map(Way, hosts, [*hosts[1:], hosts[0]])
+            self.ways += map(Way, hosts, [*hosts[1:], hosts[0]], strict=False)
 
     def open_missing(self) -> None:
         # A standby host that has no connections yet waits for a notice, which takes one more round.

@@ -1,7 +1,5 @@
 """Injects the failure of a row, and compares real connections with the manual, `status` and `trace`."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Mapping
@@ -243,7 +241,7 @@ class Trials:
     def format_table(self) -> str:
         rows = [COLUMNS, *(outcome.list_cells() for outcome in self.outcomes)]
         widths = [max(map(len, cells)) for cells in zip(*rows, strict=True)]
-        return "\n".join("  ".join(map(str.ljust, cells, widths)).rstrip() for cells in rows)
+        return "\n".join("  ".join(map(str.ljust, cells, widths, strict=False)).rstrip() for cells in rows)
 
 
 @contextmanager

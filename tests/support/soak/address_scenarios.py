@@ -1,7 +1,5 @@
 """The scenario in which a host gets a new management address."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address
 

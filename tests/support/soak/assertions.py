@@ -1,7 +1,5 @@
 """The steps that try to break the assertions of the main topology, and that try random assertions."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """The checks that end each round."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 They assert little themselves, because `History` judges each reply and each generation.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

@@ -5,8 +5,6 @@ A document is a dictionary in the syntax of the topology file, without bridges, 
 The key `emulate` of a node is that of its link.
 """
 
-from __future__ import annotations
-
 import copy
 import ipaddress
 import json

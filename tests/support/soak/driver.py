@@ -1,7 +1,5 @@
 """Deals the rounds of a soak test, runs them in a lab, and checks the site after each of them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import wait

@@ -4,8 +4,6 @@ An edit changes the document in place, and leaves it unchanged if it does not ap
 references, because `repair` deletes them afterwards.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

@@ -1,7 +1,5 @@
 """Compares the interfaces that the API lists with the documents, the namespaces and the VMs."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

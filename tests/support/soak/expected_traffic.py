@@ -1,7 +1,5 @@
 """Derives from the documents what routing, ACLs, NAT and mirrors must do with pings and TCP connections."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
 from random import Random

@@ -1,7 +1,5 @@
 """The faults that strike during a round of operations. Two faults of one round strike different hosts."""
 
-from __future__ import annotations
-
 from tests.support.soak.documents import HOSTS, MEMBERS
 from tests.support.soak.hosts import Host
 from tests.support.soak.site import Site

@@ -1,7 +1,5 @@
 """Makes up random nodes, ACLs and groups that fit a document."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 from collections.abc import Iterable

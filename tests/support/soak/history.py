@@ -4,8 +4,6 @@ Each generation must be one acknowledged or undecided write, applied to the gene
 automatic rollback. No write may be stored twice, and no refused write may be stored.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from typing import NamedTuple

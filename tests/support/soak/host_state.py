@@ -1,7 +1,5 @@
 """Reads the flows, devices and files of the hosts with the tools of Linux and Open vSwitch."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Reaches a lab host through its sockets and files, because starting a command costs more than most steps."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

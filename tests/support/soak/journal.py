@@ -1,7 +1,5 @@
 """Records and counts what a run of the soak test does."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter, defaultdict, deque

@@ -1,7 +1,5 @@
 """Asks the DNS services of the lab for the records of the documents."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Sequence
 
@@ -50,6 +48,6 @@ def _look_up(site: Site, client: Endpoint, server: str, name: str) -> set[str] |
     with open_socket(namespace_of(site, client), socket.SOCK_DGRAM) as sender:
         try:
             reply = dns.query.udp(dns.message.make_query(name, "A"), server, REPLY_TIMEOUT, sock=sender)
-        except (dns.exception.Timeout, OSError):
+        except dns.exception.Timeout, OSError:
             return None
     return {item.address for answer in reply.answer for item in answer}

@@ -1,7 +1,5 @@
 """The operations that change a topology or migrate a namespace."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

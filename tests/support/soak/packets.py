@@ -1,7 +1,5 @@
 """Sends the probes of `expected_traffic` through the lab, and compares their results."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Follows the namespaces that have migrated away from the host that their topology names."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ At most one member is damaged at a time, so the cluster must recover by itself. 
 lost an acknowledged write.
 """
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import wait
 from functools import partial

@@ -3,8 +3,6 @@
 A scenario only has to build its situation, because the checks at the end of the round judge the result.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import time

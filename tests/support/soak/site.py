@@ -1,7 +1,5 @@
 """The lab of a soak test, together with everything that the steps and the checks know about it."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor

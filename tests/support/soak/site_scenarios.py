@@ -1,7 +1,5 @@
 """The scenarios that rename a host and restore a backup."""
 
-from __future__ import annotations
-
 import json
 
 from tests.support.soak.checks import FOLLOW_UP_TIMEOUT, await_convergence, check_site

@@ -1,7 +1,5 @@
 """Sends and receives the probes of the soak test, with sockets in the namespaces of the lab."""
 
-from __future__ import annotations
-
 import select
 import socket
 import struct

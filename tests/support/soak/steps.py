@@ -1,7 +1,5 @@
 """Registers the kinds of steps, and deals them from shuffled decks so that every kind occurs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatch

@@ -1,7 +1,5 @@
 """The operations on VMs. The VMs have no operating system, so they start at once and use little memory."""
 
-from __future__ import annotations
-
 import uuid
 from functools import partial
 

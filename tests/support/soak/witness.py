@@ -1,7 +1,5 @@
 """Checks that a round does not interrupt the traffic between three endpoints that no step edits."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import select

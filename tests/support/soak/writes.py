@@ -1,7 +1,5 @@
 """Describes a write, predicts its result, and sends it to a daemon."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Collection, Mapping

@@ -5,8 +5,6 @@ upcall (ovs_dp_process_packet in net/openvswitch/datapath.c). A flow's packet co
 often its actions ran. The counts do not depend on the machine's speed, nor on who wrote the OpenFlow flows.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

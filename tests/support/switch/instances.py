@@ -3,8 +3,6 @@
 `ovs-vsctl`, `ovs-ofctl`, `ovs-appctl` and `ip` are independent witnesses of what the product did.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os
@@ -47,7 +45,7 @@ def end_process(pid: int, program: str) -> None:
             if Path(f"/proc/{pid}/exe").resolve().name != program:
                 return
             os.kill(pid, number)
-        except (ProcessLookupError, FileNotFoundError):
+        except ProcessLookupError, FileNotFoundError:
             return
         if wait_exit(pid, 10):
             return

@@ -1,7 +1,5 @@
 """A host of its own for the netlink driver: what tests declare, what they damage, and `ip` as the witness."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

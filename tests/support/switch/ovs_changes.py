@@ -1,7 +1,5 @@
 """Changes for tests of Open vSwitch's database, as a plan would hold them."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

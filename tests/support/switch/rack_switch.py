@@ -1,7 +1,5 @@
 """A physical switch, played by a second Open vSwitch in a namespace, with wires to devices of this host."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 

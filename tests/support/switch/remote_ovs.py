@@ -1,7 +1,5 @@
 """An Open vSwitch on a machine without a daemon: in a network namespace, reached by TLS alone."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess
@@ -114,5 +112,5 @@ _SSL = {"private-key": "host.key", "certificate": "host.crt", "ca-cert": "ca.crt
 def _runs(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False

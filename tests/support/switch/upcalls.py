@@ -5,8 +5,6 @@ flow overtakes the probes. The test could then miss a probe that is still queued
 dropped. The userspace datapath has no such queues.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

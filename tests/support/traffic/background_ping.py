@@ -1,7 +1,5 @@
 """Runs ping in the background while a test observes its packets."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ number of its frame: a frame that arrived twice is there twice. It ends a second
 have come, or after SECONDS.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

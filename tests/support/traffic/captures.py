@@ -1,7 +1,5 @@
 """Run `vswitchctl capture` in the background, and compare its file with the output of ping."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

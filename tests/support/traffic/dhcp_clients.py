@@ -1,7 +1,5 @@
 """DHCP, DHCPv6 and DNS clients that send real packets from a namespace and release leases only on demand."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """Ethernet frames made byte by byte, as an attacker would, and raw sockets to send and hear them."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Holds both ends of a connection, to see in which directions it still carries data."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import contextmanager, suppress
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Sends frames towards a host's IP stack, and observes which frames the stack receives."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,5 +1,3 @@
 """The types of the ICMPv6 messages that tests send."""
 
-from __future__ import annotations
-
 NS, NA, RS, RA, REDIRECT, MLD2 = 135, 136, 133, 134, 137, 143

@@ -4,8 +4,6 @@ lines.py serve PORT             prints 'ready', and sends to all that connect, b
 lines.py hear ADDRESS PORT      prints 'open'; at the end of its input 'on' if lines still come, else 'over'
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import sys

@@ -3,8 +3,6 @@
 Run it as `serve SECONDS` or `send ADDRESS SECONDS`. The sender also ends when its standard input does.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import sys

@@ -1,7 +1,5 @@
 """A TCP connection whose one end follows a migrating namespace, as a VM takes its sockets along."""
 
-from __future__ import annotations
-
 import fcntl
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Encodes the packets of the reference interpreter, with valid checksums so that conntrack accepts them."""
 
-from __future__ import annotations
-
 import struct
 from ipaddress import ip_address
 from pathlib import Path

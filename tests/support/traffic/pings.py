@@ -1,7 +1,5 @@
 """Send pings from a namespace, and read what ping(8) has printed."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.commands import run

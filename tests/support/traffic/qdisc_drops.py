@@ -5,8 +5,6 @@ Linux 6.12 counts these packets as dropped on transmit (noop_enqueue in net/sche
 does not, so a test cannot excuse such a loss there.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Builds the packets that open an SCTP association, for kernels that have no SCTP."""
 
-from __future__ import annotations
-
 import struct
 
 SCTP_INIT, SCTP_INIT_ACK, SCTP_TAG = 1, 2, 7

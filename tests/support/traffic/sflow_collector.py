@@ -1,7 +1,5 @@
 """A real sFlow collector: sfcapd of the nfdump project."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tempfile

@@ -3,8 +3,6 @@
 So a firewall between them that has forgotten the connection has nothing to learn it from.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

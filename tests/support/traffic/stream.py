@@ -1,7 +1,5 @@
 """Streams of numbered packets between two namespaces, while something happens to the switch between them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -5,8 +5,6 @@ and is answered by the numbers sent; 'count N4 N6' takes in what is still on its
 the other end sent, and is answered by what became of them.
 """
 
-from __future__ import annotations
-
 import json
 import select
 import socket

@@ -1,7 +1,5 @@
 """Open TCP connections between two network namespaces, with both ends in this process."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

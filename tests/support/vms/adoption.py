@@ -1,7 +1,5 @@
 """A hypervisor with a LAN and libvirt's network `default`, and the steps of its owner."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A guest's serial console: text in, text out."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import select

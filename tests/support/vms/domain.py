@@ -1,7 +1,5 @@
 """Builds the libvirt XML of the VM that the tests run."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 `virsh` and the guests' serial consoles are independent witnesses of what the product did.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """libvirt's own networks, and a topology that takes NICs from them."""
 
-from __future__ import annotations
-
 from tests.support.vms.hypervisor import Hypervisor
 
 A = "52:54:00:aa:00:01"

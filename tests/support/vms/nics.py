@@ -1,7 +1,5 @@
 """Reads the NICs of a VM from `vswitchctl vm list`."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.vms.hypervisor import HypervisorStack

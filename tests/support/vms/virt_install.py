@@ -1,7 +1,5 @@
 """Create the tests' guest with the real virt-install."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The work that one change causes on a host does not grow with the size of the site."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """ETags, conditions on writes, and keys that make a write be done once."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Events over HTTP: what is kept, server-sent events of what comes, and followers that harm nobody."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """The daemon says which ACL rules a port forward lacks, and which exist only for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.named_vms import edited_text, named

@@ -1,7 +1,5 @@
 """The REST API as a client sees it: statuses, headers, problem documents, streams, OpenAPI."""
 
-from __future__ import annotations
-
 import json
 import threading
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What all lists have in common: order, pages, filters, lines, and that large ones are sent compressed."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import Iterator

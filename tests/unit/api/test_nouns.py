@@ -1,7 +1,5 @@
 """Networks, QoS, groups, routers; validation; history and the way back: by HTTP."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The health of hosts, endpoints and networks follows from the reports on their parts."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The OpenAPI document: every call has a name, says all that it answers, and shows an example of it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

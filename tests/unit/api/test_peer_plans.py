@@ -1,7 +1,5 @@
 """A plan is the same whether the other hosts receive the change or the complete document."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from random import Random

@@ -3,8 +3,6 @@
 The table is held to the code: a problem that the API can make and that has no line here fails the test.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import os

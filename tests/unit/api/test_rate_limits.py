@@ -1,7 +1,5 @@
 """How often one token, or one peer without, may call."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """The pages of a list come from one reading, which only its caller gets, and whose memory is bounded."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from types import SimpleNamespace
 

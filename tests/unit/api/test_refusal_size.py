@@ -1,7 +1,5 @@
 """A refusal stays small, however much is wrong with the request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import httpx

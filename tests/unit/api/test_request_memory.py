@@ -1,7 +1,5 @@
 """A request's data is freed without the garbage collector, from which `gc.freeze` may have hidden it."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from typing import Any

@@ -5,8 +5,6 @@ the endpoint says `@access(tenants=True)`). Nobody, and who has an expired or re
 Another host, by its certificate, is a viewer.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass

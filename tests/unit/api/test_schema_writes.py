@@ -3,8 +3,6 @@
 Behind the API is a service in memory with something of everything; tests/system/test_schema.py asks a daemon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from types import SimpleNamespace

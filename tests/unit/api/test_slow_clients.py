@@ -1,7 +1,5 @@
 """Clients that are slow, or many, on real sockets: they lose their connection, and nobody else notices."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl
@@ -222,6 +220,6 @@ def try_get(http: httpx.Client, path: str) -> httpx.Response | None:
 def closed(connect: Callable[[], object]) -> bool:
     try:
         connect()
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return True
     return False

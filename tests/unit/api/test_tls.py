@@ -1,7 +1,5 @@
 """The API by TCP: TLS and a token, or nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The API's unix socket: who may use it, what stands in its place, how it ends."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

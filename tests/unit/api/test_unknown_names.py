@@ -1,7 +1,5 @@
 """Every route refuses the parameters and fields that it does not know, unless another host sends them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Answers of this machine's daemon, by the client of all commands: whole, or an error."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The client's connections to a remote daemon: verification, reuse, compression and streaming."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """An apply behaves the same whether or not the client validates the replies with pydantic."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """The direct conversion of addresses gives the same results and errors as os-ken's own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

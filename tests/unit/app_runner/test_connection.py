@@ -1,7 +1,5 @@
 """The buffers of a bridge's connection keep its bytes, its end and its errors."""
 
-from __future__ import annotations
-
 import gevent
 import pytest
 from gevent import socket

@@ -1,7 +1,5 @@
 """`app run` tells apps from the values of options that it does not know yet."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.app_runner.launch import split_arguments

@@ -1,7 +1,5 @@
 """The record of an app's flows has a bounded size."""
 
-from __future__ import annotations
-
 import pytest
 from os_ken.ofproto.ofproto_protocol import ProtocolDesc
 from os_ken.ofproto.ofproto_v1_3_parser import OFPFlowMod

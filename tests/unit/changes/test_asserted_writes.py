@@ -1,7 +1,5 @@
 """Every kind of write keeps the assertions, and the assertions are stored with their lines."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A change of hosts, uplinks or VLANs concerns only the connections that use the changed part."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

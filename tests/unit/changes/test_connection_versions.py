@@ -1,7 +1,5 @@
 """A plan judges the path of an open connection in the connection's own IP version."""
 
-from __future__ import annotations
-
 from tests.support.samples.changed_shop import stored
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.features.conntrack.changed_paths import NO_RISK

@@ -1,7 +1,5 @@
 """A plan leaves out a tracked connection only if it is certainly dead."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.changed_shop import SHOP, stored

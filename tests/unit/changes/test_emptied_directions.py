@@ -1,7 +1,5 @@
 """A change that takes the last rule of a direction away must say whether that direction is open or closed."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.prepared import errors_of, prepared

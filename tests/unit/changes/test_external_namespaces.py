@@ -1,7 +1,5 @@
 """Who may declare an external namespace, and what a plan says about it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.api.served_tls import served_tls

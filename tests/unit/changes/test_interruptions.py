@@ -1,7 +1,5 @@
 """The interruptions of several hosts form one list, which names the hosts that were not asked."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

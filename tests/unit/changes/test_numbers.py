@@ -1,7 +1,5 @@
 """A number has one owner at a time, also while a host lags behind."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.database.clients import acl, connect, overtaken, write_of

@@ -1,7 +1,5 @@
 """A write that opens access from the outside causes an event, after the write."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from itertools import pairwise

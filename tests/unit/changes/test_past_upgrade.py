@@ -1,7 +1,5 @@
 """The history knows the undeclared machines, and that release 0.12.0 did not route to them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.histories import history_of

@@ -1,7 +1,5 @@
 """A plan says which traffic is gained and lost, and which interfaces get other addresses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """A plan names the addresses and ports that a change opens or closes, also for the outside."""
 
-from __future__ import annotations
-
 from textwrap import dedent
 
 import pytest

@@ -1,7 +1,5 @@
 """A plan knows the host of a VM whose migration is not sealed yet."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.changed_shop import stored

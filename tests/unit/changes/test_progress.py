@@ -1,7 +1,5 @@
 """An operation is settled by a pass that saw what it stored, and by no other."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """A plan does not depend on whether a network has the name of a tenant or a router."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A plan names the VMs that keep a setting which no longer works."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

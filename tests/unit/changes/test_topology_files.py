@@ -1,7 +1,5 @@
 """The text of a file follows all other writes, and a plan names the writes that an older file undoes."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The worker that rolls back what was not confirmed in time."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

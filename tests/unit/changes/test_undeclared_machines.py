@@ -1,7 +1,5 @@
 """A plan says when it may cut the connections of machines behind an inside next hop."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Completion as bash asks for it: the printed script, run by a real bash, over a daemon or without one."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """apply --confirm and confirm, as typed."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """A command takes the only topology if its name is omitted."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.api.command_line import CommandLine

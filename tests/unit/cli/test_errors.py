@@ -1,7 +1,5 @@
 """What a person did wrong is one line on standard error that says what to do, never a traceback."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """`vswitchctl events` and `vswitchctl top`, over the REST API."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """export, as typed."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

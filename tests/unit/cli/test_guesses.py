@@ -1,7 +1,5 @@
 """The spellings that users know from other tools, files in place of names, and the help."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """history and rollback, as typed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`events` and `acls --log` read the logs of all hosts."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

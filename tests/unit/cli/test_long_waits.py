@@ -1,7 +1,5 @@
 """A client can wait longer than the API allows for one write, as it does under a large time scale."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`vswitchctl migrations`, over the REST API."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Commands about the database where this host has none: its daemon may use that of other hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

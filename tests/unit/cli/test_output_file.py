@@ -1,7 +1,5 @@
 """The option --output replaces a file completely or not at all."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

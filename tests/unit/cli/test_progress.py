@@ -1,7 +1,5 @@
 """A slow step shows one line on a terminal, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

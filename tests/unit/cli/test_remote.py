@@ -1,7 +1,5 @@
 """The command line and a daemon on another machine; tokens and certificates."""
 
-from __future__ import annotations
-
 import json
 import stat
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`show NOUN [NAME]` lists and finds objects, counts addresses, and shows a tenant only its own objects."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The classes and functions that `show` imports by name exist, and match the API."""
 
-from __future__ import annotations
-
 import re
 from inspect import signature
 from pkgutil import resolve_name

@@ -1,7 +1,5 @@
 """macs, conns, meters and doctor, over HTTP and on the command line: asked, shown, and within 80 columns."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A table keeps its columns aligned, fits the terminal and loses no text."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The lines of a file that the advice on a guessed task quotes are valid."""
 
-from __future__ import annotations
-
 import re
 from functools import reduce
 

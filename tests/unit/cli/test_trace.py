@@ -1,7 +1,5 @@
 """trace on the command line and over HTTP: what is asked arrives, and what is answered is shown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """verify and plan --impact on the command line and over HTTP: what is asked arrives, what is found shows."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

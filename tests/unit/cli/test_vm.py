@@ -1,7 +1,5 @@
 """`vswitchctl vm` and `vswitchctl import`, over the REST API."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The option `-o yaml`, which prints the data of `--json` as YAML."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

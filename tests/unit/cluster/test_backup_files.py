@@ -1,7 +1,5 @@
 """Which files a daily backup may delete, and what a purge says about the backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.cluster.backups import daily as daily_backup

@@ -1,7 +1,5 @@
 """The remedy for a damaged Raft log names only members that exist."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

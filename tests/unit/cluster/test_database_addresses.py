@@ -1,7 +1,5 @@
 """Addresses of databases, and what a server says of its cluster."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

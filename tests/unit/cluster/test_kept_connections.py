@@ -1,7 +1,5 @@
 """The periodic request of another host needs no TLS handshake, and its connection hides no fault."""
 
-from __future__ import annotations
-
 import select
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """A daemon that replies with an error is running, but a failover does not wait for it."""
 
-from __future__ import annotations
-
 import socket
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Addresses at which servers of the intent database listen: taken, missing, or still to come."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """A slow host or database delays a change without failing it, and status queries add little load."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a host tells others of its database member, which they take for healthy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

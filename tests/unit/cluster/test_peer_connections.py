@@ -1,7 +1,5 @@
 """How long a connection to another host may take no data before it is given up."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The members take turns to restart their servers after an update."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

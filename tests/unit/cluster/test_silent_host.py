@@ -1,7 +1,5 @@
 """The reason for a silent host names that host once."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.cluster.daemons.api_errors import HostUnreachable

@@ -1,7 +1,5 @@
 """The compiler's cache runs only what changed, and refuses functions with undeclared inputs."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

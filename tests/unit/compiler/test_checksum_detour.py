@@ -1,7 +1,5 @@
 """Guests that leave their checksums to the host reach the userspace datapath by a veth pair."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The collector is off while any thread works without it, and on again after the last one."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import time

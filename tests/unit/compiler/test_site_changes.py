@@ -1,7 +1,5 @@
 """Check that a change on a site of many hosts compiles correctly, and compiles only what has changed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from cProfile import Profile
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A change of one VM is compiled for that VM alone, with the same result as a complete compilation."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from functools import partial
 from random import Random

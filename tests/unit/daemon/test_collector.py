@@ -1,7 +1,5 @@
 """Frozen reference cycles are freed once the heap has grown and the daemon is idle."""
 
-from __future__ import annotations
-
 import gc
 import sys
 import threading

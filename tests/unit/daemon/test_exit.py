@@ -1,7 +1,5 @@
 """How the daemon's process ends when its reconcile loop does."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A command that restarts the service refuses an overridden setting before it changes the host."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

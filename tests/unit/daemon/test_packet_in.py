@@ -1,7 +1,5 @@
 """The dispatch of packet-ins by their opcode."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from vswitchctl.daemon.packet_in import create_dispatcher, without_acl_log

@@ -1,7 +1,5 @@
 """What `token invite` changes on a host before it can print an address."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

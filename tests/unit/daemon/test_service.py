@@ -1,7 +1,5 @@
 """The daemon as a service of systemd: its report that it is ready, and its unit."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The connections to Open vSwitch that are opened before the rest of the daemon."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 from types import SimpleNamespace

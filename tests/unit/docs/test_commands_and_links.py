@@ -1,7 +1,5 @@
 """What the documents tell a reader to type exists, and so does every place they point to."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import tomllib

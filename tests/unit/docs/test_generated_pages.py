@@ -1,7 +1,5 @@
 """The generated pages of the manual match the code, and they describe every command, setting and key."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """The commands of the migration guide make a certificate that is valid for both ends of a connection."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

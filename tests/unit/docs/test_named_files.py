@@ -1,7 +1,5 @@
 """The source files that comments and docstrings name exist."""
 
-from __future__ import annotations
-
 import io
 import re
 import tokenize

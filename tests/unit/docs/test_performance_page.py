@@ -1,7 +1,5 @@
 """The page with the benchmarks' figures has the rows that `scripts/bench/run all` prints."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.bench.all import END, HEAD, kept, line, written

@@ -1,7 +1,5 @@
 """The blocks of the manual that slow tests run still exist, so that an edit of a page fails at once."""
 
-from __future__ import annotations
-
 import ast
 import re
 

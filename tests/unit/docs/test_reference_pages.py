@@ -1,7 +1,5 @@
 """The reference pages list every event kind, status, health value and API route, and no others."""
 
-from __future__ import annotations
-
 import re
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """The manual builds as a site that reads like the pages on GitHub, and a fault in a page fails the build."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import Path

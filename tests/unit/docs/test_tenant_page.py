@@ -1,7 +1,5 @@
 """The manual lists exactly the commands that accept a token restricted to one tenant."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

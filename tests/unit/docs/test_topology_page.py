@@ -1,7 +1,5 @@
 """The reference of the file format: its examples load, and its statements match the code."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Docstrings, help texts, messages and docs are in the terms of the field: words that they do not use."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Every YAML block of the pages for users is a valid file, or a fragment that leaves its file valid."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Which connections go with a port, what changed since, and what daemons send each other of it."""
 
-from __future__ import annotations
-
 from struct import unpack_from
 
 import pytest

@@ -1,7 +1,5 @@
 """The checks and the rate limit of the DNS relay."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """The DHCP driver updates only the instances that a change can affect, and the keeper follows updates."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A device in another namespace is not mistaken for the host port that has the same ifindex."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import Mock, patch
 

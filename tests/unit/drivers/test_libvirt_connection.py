@@ -1,7 +1,5 @@
 """A restart of libvirtd causes no warning, but a libvirtd that hangs does."""
 
-from __future__ import annotations
-
 import logging
 
 import libvirt

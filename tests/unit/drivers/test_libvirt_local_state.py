@@ -1,7 +1,5 @@
 """What a domain that is shut off would be without on another host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

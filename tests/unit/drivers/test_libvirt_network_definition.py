@@ -1,7 +1,5 @@
 """The settings of a libvirt network are read as release 0.13.0 copied them, so that copies are recognised."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.drivers.libvirt.network_definition import parse_definition

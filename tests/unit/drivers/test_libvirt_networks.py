@@ -1,7 +1,5 @@
 """The cache of libvirt's networks recovers from a restart of virtnetworkd, which Debian does not have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """A network that libvirt refuses to delete does not keep the other networks."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import libvirt

@@ -1,7 +1,5 @@
 """One domain that libvirt is slow or unable to describe is that domain's problem alone."""
 
-from __future__ import annotations
-
 import threading
 import time
 from queue import Queue

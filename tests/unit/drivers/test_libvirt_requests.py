@@ -1,7 +1,5 @@
 """`status` and `vm list` read every domain, so each request to libvirt counts on a full host."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import closing
 

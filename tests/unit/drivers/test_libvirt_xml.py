@@ -1,7 +1,5 @@
 """What is read of libvirt's XML; whatever stands there, a clear answer and never an exception."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """After some devices of VMs were read again, examining only those gives the result of examining all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random

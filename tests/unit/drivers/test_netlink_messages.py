@@ -1,7 +1,5 @@
 """Our rtnetlink bytes as pyroute2 reads them, and pyroute2's as we read them."""
 
-from __future__ import annotations
-
 import errno
 import struct
 import sys

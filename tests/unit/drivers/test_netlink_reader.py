@@ -1,7 +1,5 @@
 """The state of a host put together from what its namespaces hold, and which events may change it."""
 
-from __future__ import annotations
-
 import struct
 from dataclasses import replace
 

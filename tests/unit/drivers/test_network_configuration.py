@@ -1,7 +1,5 @@
 """`doctor` reads the host's network configuration as netplan and the boot service do."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

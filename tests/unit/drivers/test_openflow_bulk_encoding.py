@@ -1,7 +1,5 @@
 """The driver's bulk code: buffers of flow-mods, and replies taken apart whatever they hold."""
 
-from __future__ import annotations
-
 import contextlib
 from struct import pack
 

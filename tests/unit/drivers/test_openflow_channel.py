@@ -1,7 +1,5 @@
 """Waits on an OpenFlow session end, however short their timeout."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What meters and queues counted, from a switch's bytes; and bytes that no switch sends."""
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

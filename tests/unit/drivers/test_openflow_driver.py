@@ -1,7 +1,5 @@
 """What the driver keeps of flows that it has sent."""
 
-from __future__ import annotations
-
 from contextlib import closing, nullcontext
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reading in portions: together they are every flow there is, and none is in two."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

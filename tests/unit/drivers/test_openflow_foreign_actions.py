@@ -1,7 +1,5 @@
 """The standard actions, bands and names that Open vSwitch refuses or that only Ryu has, and invalid input."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Packets that come up: read off whatever they hold, queued without an end to the session or to the queue."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from contextlib import closing

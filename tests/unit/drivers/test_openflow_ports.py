@@ -1,7 +1,5 @@
 """What a switch says of its ports, whatever bytes it sends."""
 
-from __future__ import annotations
-
 import contextlib
 from struct import pack
 

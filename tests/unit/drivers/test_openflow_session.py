@@ -1,7 +1,5 @@
 """Sessions with a stopped ovs-vswitchd: its socket exists, and no connection is accepted."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

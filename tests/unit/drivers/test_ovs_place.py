@@ -1,7 +1,5 @@
 """Where Open vSwitch is, and which service starts it."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

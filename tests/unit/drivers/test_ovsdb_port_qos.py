@@ -1,7 +1,5 @@
 """What counts as drift of a port's QoS."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

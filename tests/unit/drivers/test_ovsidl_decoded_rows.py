@@ -1,7 +1,5 @@
 """The cache of decoded rows relies on the indexes of `ovs`, so it is compared with a fresh decoding."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

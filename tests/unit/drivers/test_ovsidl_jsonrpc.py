@@ -1,7 +1,5 @@
 """Messages of a stream, however its reads cut them: on a real socket pair."""
 
-from __future__ import annotations
-
 import errno
 import json
 import socket

@@ -1,7 +1,5 @@
 """Rows that cost less are what ovs' own rows are."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Iterable
 from random import Random

@@ -1,7 +1,5 @@
 """The probe of a TCP port, and the ports that a migration needs."""
 
-from __future__ import annotations
-
 import select
 import socket
 from pathlib import Path

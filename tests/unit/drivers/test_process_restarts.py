@@ -1,7 +1,5 @@
 """Restarts of servers: how long a supervisor waits, what it writes down, and when that is a fault."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.diagnostics.telemetry.journal import Journal

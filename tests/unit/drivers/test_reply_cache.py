@@ -1,7 +1,5 @@
 """The relay's cache gives a client only what the resolver would have given it."""
 
-from __future__ import annotations
-
 import dns.edns
 import dns.flags
 import dns.message

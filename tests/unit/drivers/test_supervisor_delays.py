@@ -1,7 +1,5 @@
 """The delay before a restart grows after crashes, but not after planned restarts."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The parent of tcpdump ends its child, whichever coreutils the host has."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A long reply of ovs-vswitchd is understood in every order of its keys, wherever a read ends."""
 
-from __future__ import annotations
-
 import json
 from itertools import permutations
 

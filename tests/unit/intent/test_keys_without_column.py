@@ -1,7 +1,5 @@
 """A key without a column is stored as JSON, and is read back with the same value."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

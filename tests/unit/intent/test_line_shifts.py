@@ -1,7 +1,5 @@
 """The stored locations and the line shifts together result in the locations of the file."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from random import Random
 

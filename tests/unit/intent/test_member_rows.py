@@ -1,7 +1,5 @@
 """The work for table Member follows the changed rows, and has the same result as a new replica."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

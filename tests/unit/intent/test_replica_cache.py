@@ -1,7 +1,5 @@
 """The cached topologies can be read without a lock."""
 
-from __future__ import annotations
-
 from vswitchctl.intent.replica import Replica
 
 

@@ -1,7 +1,5 @@
 """A restore reports an address as lost only if its former holder may still exist."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Rules keep their places while others come and go."""
 
-from __future__ import annotations
-
 from itertools import combinations, pairwise
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Skipping the VMs that nobody competes for changes no decision, no lock and no address."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """The refusal of a token's name says how to keep that name."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A lab host that hangs does not keep the other hosts of the lab running."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The declared limits of the datapaths, and their table in the reference."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

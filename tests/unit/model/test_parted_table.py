@@ -1,7 +1,5 @@
 """A bridge's flows in parts: their union."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.errors import InternalError

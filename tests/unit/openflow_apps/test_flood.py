@@ -1,7 +1,5 @@
 """A flood to more ports than one flow holds goes on in further flows, and every port gets one copy."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import replace

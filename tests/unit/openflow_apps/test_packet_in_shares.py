@@ -1,7 +1,5 @@
 """The daemon's queue of packet-ins serves each tenant, and a datapath without meters gets no shares."""
 
-from __future__ import annotations
-
 import threading
 from struct import pack
 

@@ -1,7 +1,5 @@
 """What the daemon sends where conntrack has forgotten a TCP connection that the receiver may have opened."""
 
-from __future__ import annotations
-
 from struct import unpack_from
 
 import pytest

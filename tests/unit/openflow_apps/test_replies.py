@@ -1,7 +1,5 @@
 """What a sender is told: resets and ICMP errors, read by os-ken, and everything that gets no answer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from struct import pack
 from typing import Any

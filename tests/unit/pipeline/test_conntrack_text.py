@@ -1,7 +1,5 @@
 """What Open vSwitch 3.1 prints of connections, parsed; and text that no Open vSwitch prints."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address
 

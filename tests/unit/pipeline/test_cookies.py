@@ -1,7 +1,5 @@
 """Cookies name the owner and rule, and nothing else is taken for ours."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

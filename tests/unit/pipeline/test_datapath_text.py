@@ -1,7 +1,5 @@
 """What Open vSwitch 3.1 printed of its cache for real, parsed; and text that no Open vSwitch prints."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Flows as text, and that nothing a switch may send makes the decoder raise."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Templates: what they refuse, how register bits merge, and that one flow and many are the same bytes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Flows that a switch judges alike are one kind, and what it may judge apart is none."""
 
-from __future__ import annotations
-
 from vswitchctl.model.flow import Flow
 from vswitchctl.pipeline.actions import Action, encoded, load, move, output, set_field
 from vswitchctl.pipeline.encode import Match, flow

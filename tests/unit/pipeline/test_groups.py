@@ -1,7 +1,5 @@
 """The groups of a mesh have thousands of equal buckets."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.pipeline import groups

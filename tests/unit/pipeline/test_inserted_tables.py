@@ -1,7 +1,5 @@
 """Tables that apps insert into a stage are connected to the built-in tables."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What Open vSwitch printed for real, parsed; and text that no Open vSwitch prints."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Certificates as the command line makes them: who they are good for, and what becomes of files."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """When a single host renews its certificate, and which files it leaves alone."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 

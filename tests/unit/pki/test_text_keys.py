@@ -1,7 +1,5 @@
 """Only the members of a cluster can decrypt the stored text of a topology file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Each way round an ACL breaks an assertion, and the error says by which packet and which line."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.asserted_shop import SHOP, WITHOUT_ASSERTIONS, edited, errors_in

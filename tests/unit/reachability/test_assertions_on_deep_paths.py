@@ -1,7 +1,5 @@
 """An assertion under `always` does not hold across more patch links than Open vSwitch follows."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

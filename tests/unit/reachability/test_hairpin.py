@@ -1,7 +1,5 @@
 """The assertions know that a denial holds for a sender that NAT hides."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.asserted_shop import edited, errors_in

@@ -1,7 +1,5 @@
 """`always` holds only for a connection whose reply returns to its sender."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.asserted_shop import edited, errors_in

@@ -1,7 +1,5 @@
 """Assertions and traces follow the routes of a sender that has several interfaces or VLANs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.simulation.compiled import allocated

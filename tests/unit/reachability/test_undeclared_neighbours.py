@@ -1,7 +1,5 @@
 """Assertions cover the undeclared addresses that a router resolves, and only those."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.changed_shop import stored

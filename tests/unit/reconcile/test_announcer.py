@@ -1,7 +1,5 @@
 """The timing, the cancellation and the rate limit of announcements."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from types import SimpleNamespace
 

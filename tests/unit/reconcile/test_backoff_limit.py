@@ -1,7 +1,5 @@
 """An entity may fail any number of times."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.backoff import MAX_RETRY_INTERVAL, BackOff
 

@@ -1,7 +1,5 @@
 """A starting daemon leaves a NIC alone until the host has configured it as before."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.drivers.boot_records import BootRecords

@@ -1,7 +1,5 @@
 """The compile steps and the workers that a port of another host runs on a host with gateways and NAT."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

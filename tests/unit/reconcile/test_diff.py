@@ -1,7 +1,5 @@
 """The keyed diff, the ordered plan with its reasons, and the back-off."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """What a pass found becomes drift only where it was right before and nobody asked for it; and events."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The daemon finds the background work of the features without naming them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """When a link that has failed repeatedly stays out of use, and for how long."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An edit whose host settings follow at once is reported only once, and no other status is held back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Which tunnels are dead, by what BFD says of them as time goes by."""
 
-from __future__ import annotations
-
 from vswitchctl.model.state.link_verdicts import Symptom
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.reconcile.link_judge import STARTUP_TIMEOUT, LinkJudge

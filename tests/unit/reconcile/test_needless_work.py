@@ -1,7 +1,5 @@
 """A change causes no work for the services, conntrack zones and subscriptions that it cannot affect."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A retry that is no longer needed does not keep the reconcile loop awake."""
 
-from __future__ import annotations
-
 import time
 
 from vswitchctl.model.state.resources import Owner

@@ -1,7 +1,5 @@
 """Which conntrack zones must be flushed, if the daemon sees only the final state of the topologies."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from random import Random

@@ -1,7 +1,5 @@
 """One runner compares, retries and reports the settings of a host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from threading import Event
 

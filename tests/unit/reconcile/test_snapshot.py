@@ -1,7 +1,5 @@
 """Workers read snapshots that do not change, and the facts that they submit reach the next pass."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 

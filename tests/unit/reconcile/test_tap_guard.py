@@ -1,7 +1,5 @@
 """When the table that keeps plugged TAPs out of Linux bridges is looked for, and created again."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.model.state.resources import NetlinkState, ObservedNetlink, Owner, TapSpec

@@ -1,7 +1,5 @@
 """Only a repair that is undone again and again counts as a fight with another program."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The lock of the reconcile loop tells a long pass from a pass that hangs."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -1,7 +1,5 @@
 """A worker wakes exactly if one of its declared inputs is new, and it can read nothing else."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Many bridges are asked at the same time, and answer in the order of the question."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

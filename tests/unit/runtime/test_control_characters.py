@@ -1,7 +1,5 @@
 """Text from users and other programs reaches the terminal as text, and data keeps its values."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

@@ -1,7 +1,5 @@
 """The differences between two versions of a mapping are those that a plain loop finds."""
 
-from __future__ import annotations
-
 from random import Random
 
 from vswitchctl.runtime.differences import changed_keys, only_keys, replaced_keys

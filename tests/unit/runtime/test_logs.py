@@ -1,7 +1,5 @@
 """The daemon's log as JSON lines: one object a line, with what it is about."""
 
-from __future__ import annotations
-
 import ast
 import json
 import logging

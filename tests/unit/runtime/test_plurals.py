@@ -1,7 +1,5 @@
 """A count and its noun agree in number."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.runtime.plurals import counted

@@ -1,7 +1,5 @@
 """Background workers go on, whatever their work raises."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from queue import Queue
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The profiles for ufw and firewalld open exactly the ports that the manual lists."""
 
-from __future__ import annotations
-
 import re
 from configparser import ConfigParser
 from xml.etree import ElementTree

@@ -1,7 +1,5 @@
 """scripts/guest on the layouts that releases have: made of small packages, which stand in for apt's."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import lzma

@@ -1,7 +1,5 @@
 """The declared dependencies, and their locks as scripts/lock writes them."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -1,7 +1,5 @@
 """What counts as lost in the output of ping, by which other tests judge interruptions."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.traffic.pings import unanswered

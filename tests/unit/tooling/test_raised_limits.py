@@ -1,7 +1,5 @@
 """The package raises its sysctls at once, except those that are higher or that the administrator has set."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

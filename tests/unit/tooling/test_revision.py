@@ -1,7 +1,5 @@
 """scripts/packaging/revision gives a package a version that dpkg sorts in the order of the commits."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The benchmark `everything` times each command, reading route and method of the client, or says why not."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The package replaces a file in /etc only if the host has not changed it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable

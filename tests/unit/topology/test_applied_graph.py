@@ -1,7 +1,5 @@
 """A running topology that is read back and applied again stays as it is."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.changed_shop import stored

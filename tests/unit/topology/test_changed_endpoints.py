@@ -1,7 +1,5 @@
 """Checking only the changed endpoints gives the same result as the complete calculation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from random import Random

@@ -1,7 +1,5 @@
 """Where a virtual machine is after it moved, and whose word counts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validation warns about a path with more patch links in a row than Open vSwitch follows."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Topology files by any name that people and programs give them, and from standard input."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Graph files as drawing programs and other tools save them, given to `validate` as they are."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

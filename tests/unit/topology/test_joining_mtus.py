@@ -1,7 +1,5 @@
 """The MTU of a network does not depend on where VMs join, unless the file asks for that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A file is warned about if a VM could join on a host from which it has no path to its peers."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.topology.load import load_text

@@ -1,7 +1,5 @@
 """Documents that are no lab files are recognised, whatever types their sections have."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

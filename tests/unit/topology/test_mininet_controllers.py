@@ -1,7 +1,5 @@
 """The option --controller of the import takes the values of mn for a remote controller."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.topology.formats.mininet_import.remote_controllers import remote_address

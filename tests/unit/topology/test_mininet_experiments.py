@@ -1,7 +1,5 @@
 """The import takes a script's set-up, and neither saves nor leaves anything that rests on a guess."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from textwrap import dedent

@@ -1,7 +1,5 @@
 """`import mininet`, with scripts that run on the classes of the installed Mininet."""
 
-from __future__ import annotations
-
 import shlex
 import socket
 import sys

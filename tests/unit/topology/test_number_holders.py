@@ -1,7 +1,5 @@
 """A number is looked up within its scope, and a holder is told from a successor of the same name."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.shared_zone import two_hosts

@@ -1,7 +1,5 @@
 """A mistake that is reported for a declared interface is a warning for a port group."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.topology.load import load_text

@@ -1,7 +1,5 @@
 """The graphs of networkx's generators become topologies, and a Python file runs as under Python."""
 
-from __future__ import annotations
-
 import json
 import sys
 from ipaddress import ip_address, ip_interface, ip_network

@@ -1,7 +1,5 @@
 """The topologies whose answers are compared with real packets use every key, or say why not."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator
 from fnmatch import filter as matching

@@ -1,7 +1,5 @@
 """No interface and no NIC that joins by name may have a MAC address that the switch itself uses."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Which graphs of switches are drawn in rows, and in which order."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """A file that is typed in a plausible but wrong form gets one error, whose remedy helps."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """By default, only a network with a way out of the topology forwards DNS queries."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.topology.load import load_yaml

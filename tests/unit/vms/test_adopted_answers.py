@@ -1,7 +1,5 @@
 """Plans, assertions and checks know that the host is the gateway of an adopted libvirt network."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from types import SimpleNamespace

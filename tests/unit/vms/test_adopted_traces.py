@@ -1,7 +1,5 @@
 """A trace does not succeed if libvirt's rules or the firewall of the host stop its packet."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace

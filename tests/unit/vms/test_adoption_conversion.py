@@ -1,7 +1,5 @@
 """A file that `adopt` of release 0.13.0 wrote loses its copies of libvirt's facts, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples.adoption import DEFAULT, adopt_network

@@ -1,7 +1,5 @@
 """The work to list one VM does not depend on the number of other VMs."""
 
-from __future__ import annotations
-
 from tests.support.call_counts import calls
 from tests.support.samples import many_vms
 from tests.support.samples.observed_nics import domain, netlink, nic, ovs

@@ -1,7 +1,5 @@
 """A listed NIC has a warning, which can be accepted, only if it has no other remark."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.samples import many_vms

@@ -1,7 +1,5 @@
 """Check how the web UI is built. The tests in tests/installation use the real npm."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

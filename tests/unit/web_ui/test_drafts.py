@@ -1,7 +1,5 @@
 """A draft outlives a reload and a token, and only its author can read it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The editor and the History view, with the REST API and without a switch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

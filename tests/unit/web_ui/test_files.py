@@ -1,7 +1,5 @@
 """Files of the web page are for all, its data for callers with a token or the link's key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """The view "Flows" in a browser, served by the REST API without a switch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

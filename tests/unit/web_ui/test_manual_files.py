@@ -1,7 +1,5 @@
 """The daemon and `vswitchctl ui` serve the files of the manual without a token, and no other files."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

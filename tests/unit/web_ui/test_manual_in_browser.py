@@ -1,7 +1,5 @@
 """The manual works in a browser without any other host, and is kept away from the web UI's token."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The maps of the web UI in a browser, served by the REST API without a switch."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

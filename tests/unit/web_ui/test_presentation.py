@@ -1,7 +1,5 @@
 """The views put the important things first, also on a phone, and they link to the manual."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

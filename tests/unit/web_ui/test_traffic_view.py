@@ -1,7 +1,5 @@
 """The Traffic view merges the reports of many hosts, and says which reports are missing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

@@ -3,8 +3,6 @@
 Each request is checked before its body is read. A refused request never reaches a route.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import math

@@ -4,8 +4,6 @@ An ETag is a topology's generation (version number), such as `"7"`. Replies with
 as in `"7;0f3a..."`. Writes compare only the generation.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from http import HTTPStatus

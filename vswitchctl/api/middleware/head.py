@@ -1,7 +1,5 @@
 """Support HEAD on every GET route, with the same headers and no body (RFC 9110 section 9.3.2)."""
 
-from __future__ import annotations
-
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 

@@ -6,8 +6,6 @@ nothing.
 Each key is valid for only one request, and is forgotten when the daemon exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Close the connections of running requests when their API token expires or is revoked."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

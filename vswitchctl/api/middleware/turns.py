@@ -4,8 +4,6 @@ The threads of Python share one processor. Thirty requests at once would therefo
 thirty times, whereas one request at a time only halves its speed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

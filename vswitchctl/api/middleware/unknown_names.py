@@ -4,8 +4,6 @@ Ignoring such a name could widen a filter, or turn an intended dry run into a re
 all but one value of a repeated parameter.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from itertools import islice
@@ -107,7 +105,7 @@ def _check_body(call: Call, request: Request, body: bytes) -> Response | None:
         return None
     try:
         data = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         data = body  # A route that takes a body reports the syntax error itself.
     else:
         if call.inputs.body is TopologyDocument:  # Its parser reuses the data, whereas FastAPI decodes again.

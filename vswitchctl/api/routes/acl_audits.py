@@ -1,7 +1,5 @@
 """API routes that read and clear the record of an interface in audit mode."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

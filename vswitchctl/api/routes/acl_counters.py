@@ -1,7 +1,5 @@
 """API routes that list ACL rules with their hit counters, and read the ACL log."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Depends, Query, Request

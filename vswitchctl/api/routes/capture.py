@@ -1,7 +1,5 @@
 """API routes that start and stop packet captures."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import AsyncIterator

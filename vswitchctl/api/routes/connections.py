@@ -1,7 +1,5 @@
 """API routes that list, export and flush the conntrack entries of interfaces that have ACLs."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Depends, Query

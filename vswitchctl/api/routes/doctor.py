@@ -1,7 +1,5 @@
 """The API routes for `vswitchctl doctor`, which checks a host for network configuration problems."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """API routes that return stored events and stream new events as server-sent events (SSE)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator

@@ -1,7 +1,5 @@
 """The API routes that list OpenFlow flows in several formats, groups and port counters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain, islice

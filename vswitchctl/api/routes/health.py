@@ -1,7 +1,5 @@
 """API routes for the health of each network component and the overall status of all hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """API routes that list, read and restore the earlier versions (generations) of a topology."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from fastapi import Path, Query, Request, Response

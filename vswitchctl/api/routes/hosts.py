@@ -1,7 +1,5 @@
 """API routes that list the hosts with their state, and remove a permanently lost host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping, Set
 from concurrent.futures import Future

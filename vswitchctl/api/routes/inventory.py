@@ -1,7 +1,5 @@
 """API routes that list the objects of all topologies, such as bridges, networks, nodes and addresses."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Depends, Query

@@ -1,7 +1,5 @@
 """API routes that hold a link down for a rehearsal, and release it."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """API routes that begin and end the maintenance of a host, and say whether it can be switched off."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The API routes with which the web UI starts: the map of all topologies, and the role of the caller."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Annotated
 

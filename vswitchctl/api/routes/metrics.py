@@ -1,7 +1,5 @@
 """API routes that export Prometheus metrics and list the top talkers, such as the busiest switch ports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """API routes that report past VM migrations, including their timing and the copied conntrack entries."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Query

@@ -1,7 +1,5 @@
 """API routes that return or stream the progress of an operation, such as an apply or a destroy."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

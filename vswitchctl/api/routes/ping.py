@@ -1,7 +1,5 @@
 """The API route that sends pings between endpoints."""
 
-from __future__ import annotations
-
 from fastapi import Request
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_thread

@@ -1,7 +1,5 @@
 """API routes that send a traced packet from the port of an endpoint."""
 
-from __future__ import annotations
-
 import json
 
 from fastapi import Request

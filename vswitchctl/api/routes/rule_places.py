@@ -1,7 +1,5 @@
 """API routes that list the users of the ACLs of a topology, and say where a new rule belongs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Annotated, Literal
 

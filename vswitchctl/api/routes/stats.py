@@ -3,8 +3,6 @@
 Ryu's documentation defines their shapes, so the OpenAPI document leaves them out.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from http import HTTPStatus

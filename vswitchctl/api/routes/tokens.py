@@ -3,8 +3,6 @@
 The secret of a token is returned only once, when the token is created.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from fastapi import Response

@@ -1,7 +1,5 @@
 """API routes that let an editor fetch a stored topology as YAML, edit it, and parse the edited text."""
 
-from __future__ import annotations
-
 from functools import cache, partial
 from itertools import chain, count
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """API routes that trace a packet with `ofproto/trace`, and stream the packets being dropped."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ The verification changes nothing but may take seconds, so the route can stream i
 from one report of its progress to the next, and only while the client is connected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from functools import partial

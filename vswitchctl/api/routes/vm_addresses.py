@@ -1,7 +1,5 @@
 """API routes that choose the addresses of one joined VM without applying the whole topology again."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from fastapi import Path, Response

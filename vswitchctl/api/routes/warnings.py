@@ -1,7 +1,5 @@
 """API routes that list the warnings of the site, accept a known warning, and withdraw an acceptance."""
 
-from __future__ import annotations
-
 from fastapi import Request
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread

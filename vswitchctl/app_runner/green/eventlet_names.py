@@ -3,8 +3,6 @@
 They also hide an installed eventlet, whose own event loop would stop all other threads while it waits.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from importlib import import_module

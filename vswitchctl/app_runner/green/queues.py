@@ -1,7 +1,5 @@
 """The queues of eventlet. Unlike gevent's, they can be copied, take attributes, and may have no room."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

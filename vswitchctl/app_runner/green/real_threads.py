@@ -1,7 +1,5 @@
 """`eventlet.tpool`, which runs a blocking function in a thread of the operating system."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from functools import wraps

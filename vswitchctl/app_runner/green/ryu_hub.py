@@ -4,8 +4,6 @@ os-ken has only native threads, which nothing can kill or interrupt. Its own lib
 on both, and apps share their data without locks.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Iterable
 from typing import Any

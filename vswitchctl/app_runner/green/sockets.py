@@ -1,7 +1,5 @@
 """The web server and the client socket of green threads, with the parameters that eventlet gives them."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Threads, timeouts and events that behave as in eventlet 0.41, for which Ryu's apps were written."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Self

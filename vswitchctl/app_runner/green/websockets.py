@@ -1,7 +1,5 @@
 """WebSockets with the interface of `eventlet.websocket`. wsproto implements their protocol, RFC 6455."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Remember the exceptions that end a handler or a thread of an app."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import threading

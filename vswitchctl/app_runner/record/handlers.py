@@ -1,7 +1,5 @@
 """Call the handlers of the apps, and note how each call ends."""
 
-from __future__ import annotations
-
 import sys
 import time
 from dataclasses import dataclass

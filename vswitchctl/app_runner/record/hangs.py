@@ -1,7 +1,5 @@
 """Find the line at which an app hangs. This needs a native thread, because an app may never yield."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

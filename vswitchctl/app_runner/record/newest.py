@@ -1,14 +1,7 @@
 """A dictionary of a limited size."""
 
-from __future__ import annotations
 
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-class Newest(dict[K, V]):
+class Newest[K, V](dict[K, V]):
     """Keeps the keys that were put last. Another thread may take a `copy`, which is atomic."""
 
     def __init__(self, size: int) -> None:

@@ -1,7 +1,5 @@
 """Pick the user's own lines from a stack."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 import sysconfig

@@ -1,7 +1,5 @@
 """Remember what became of the recent packet-ins, without decoding them."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from dataclasses import dataclass

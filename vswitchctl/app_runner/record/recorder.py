@@ -1,7 +1,5 @@
 """Assemble the records, and answer the questions of `drivers/app_socket.py` even while an app hangs."""
 
-from __future__ import annotations
-
 import _socket
 import json
 import logging

@@ -1,7 +1,5 @@
 """Note which lines of the apps send each message, and which messages a bridge rejects."""
 
-from __future__ import annotations
-
 import logging
 import sys
 import time

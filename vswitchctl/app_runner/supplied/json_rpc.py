@@ -3,8 +3,6 @@
 Ryu builds them on tinyrpc, which would install a top-level package `tests` into every environment.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging
@@ -74,7 +72,7 @@ class WebSocketRPCServer:
     def _answer_message(self, message: str | bytes) -> str:
         try:
             content = json.loads(message)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return _encode_error(None, _PARSE_ERROR, "the message is not JSON")
         if not content or not isinstance(content, list):
             return self._answer_request(content)
@@ -138,7 +136,7 @@ class WebSocketRPCClient:
             try:
                 reply = json.loads(message)
                 self._waiting[reply["id"]].set(reply)
-            except (ValueError, RecursionError, KeyError, TypeError):
+            except ValueError, RecursionError, KeyError, TypeError:
                 LOG.debug("ignored a message that answers no call: %.100r", message)
         for result in self._waiting.values():
             if not result.ready():

@@ -4,8 +4,6 @@ The routes follow doc/source/app/ofctl_rest.rst in Ryu 4.34, and os-ken's `ofctl
 JSON. The daemon's routes under /stats use the same modules, but on its own sessions.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import json

@@ -1,7 +1,5 @@
 """`ryu.app.rest_topology`, which serves the switches, links and hosts that os-ken has discovered."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any, ClassVar

@@ -3,8 +3,6 @@
 Apps derive from the class, so it has the same names, priorities and match fields as Ryu's sample.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from os_ken.base.app_manager import OSKenApp

@@ -3,8 +3,6 @@
 Unlike Ryu, it waits for no reply, because Ryu's own viewer never answers the call about a host.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any, ClassVar
 

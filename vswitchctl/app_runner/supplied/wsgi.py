@@ -3,13 +3,11 @@
 The interface follows the chapter "REST Linkage" of the Ryu book, and Ryu's sample apps.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import wraps
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import webob
 from routes import Mapper, URLGenerator
@@ -22,7 +20,6 @@ from vswitchctl.app_runner.supplied import json_rpc
 HEX_PATTERN = r"0x[0-9a-z]+"
 DIGIT_PATTERN = r"[1-9][0-9]*"
 
-Method = TypeVar("Method", bound=Callable[..., Any])
 
 Request = webob.Request
 WebSocketRPCClient = json_rpc.WebSocketRPCClient
@@ -44,7 +41,7 @@ class _Route(NamedTuple):
     requirements: Mapping[str, str] | None
 
 
-def route(
+def route[Method: Callable[..., Any]](
     name: str, path: str, methods: Sequence[str] | None = None, requirements: Mapping[str, str] | None = None
 ) -> Callable[[Method], Method]:
     """Give a path to a method of a controller. `requirements` has patterns for the variables of the path."""

@@ -1,7 +1,5 @@
 """Decide which item of an old list corresponds to which item of a new list."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from difflib import SequenceMatcher

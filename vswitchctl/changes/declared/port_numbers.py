@@ -1,7 +1,5 @@
 """Show which OpenFlow port numbers a new link gets on the bridges of a user's controller."""
 
-from __future__ import annotations
-
 from vswitchctl.model.document.links import link_id
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import DeclaredChange

@@ -1,7 +1,5 @@
 """Divide the history of a topology into the periods in which some traffic had the same result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Answer questions about the history of a topology. Nothing is stored for them, so no write pays."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice

@@ -1,7 +1,5 @@
 """Compare the traffic that rules with the peer `dns` allow to each name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ An endpoint stays the same when its address changes, so the sets of a plan conta
 - Any other address, such as a multicast address or one behind an uplink, is its own ID.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """Report the traffic of a plan in detail: with its counts, its reasons and its paths through NAT."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """Condense the differences of the traffic into the lines of a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain

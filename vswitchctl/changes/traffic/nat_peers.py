@@ -5,8 +5,6 @@ of every two groups. Most senders differ only in their NAT address, however, and
 addresses alike. One comparison with such a receiver then serves for all senders that have the same signature.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping
 from typing import NamedTuple
 

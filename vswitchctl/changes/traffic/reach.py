@@ -1,7 +1,5 @@
 """Find the traffic from one group to another in one version of the topology."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import product

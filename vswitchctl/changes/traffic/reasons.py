@@ -1,7 +1,5 @@
 """Explain why the example of a line passes in one version of the topology, and not in the other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.changes.traffic.difference import Difference

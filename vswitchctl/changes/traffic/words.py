@@ -1,7 +1,5 @@
 """Describe sets of services and of addresses in words."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple

@@ -1,10 +1,9 @@
 """The options and the steps of `acl add`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 
 import typer
+lazy from pydantic import ValidationError
 
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
@@ -17,9 +16,10 @@ from vswitchctl.cli.plan import VerboseOption, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
 from vswitchctl.model.ip_protocols import SCTP
 from vswitchctl.shell_words import shell_word
-
-if TYPE_CHECKING:
-    from vswitchctl.model.document.acl import Rule
+lazy from vswitchctl.cli.acl_add.peers import find_peer
+lazy from vswitchctl.cli.acl_add.placement import insert_rule
+lazy from vswitchctl.features.acl.rule_words import rule_words
+lazy from vswitchctl.model.document.acl import Rule
 
 
 def _ports_option(protocol: str) -> Any:
@@ -86,10 +86,6 @@ def add(
     rejects traffic is added first. The command refuses a rule that earlier rules would make ineffective, and
     it asks before it adds the first rule of a direction.
     """
-    from vswitchctl.cli.acl_add.peers import find_peer
-    from vswitchctl.cli.acl_add.placement import insert_rule
-    from vswitchctl.features.acl.rule_words import rule_words
-
     if source is not None and to is not None:
         raise UserError(
             "a rule has either --from or --to, because its other end is every interface with the ACL",
@@ -165,10 +161,6 @@ def _service(ports: dict[str, str | None], icmp: bool, protocol: str | None) -> 
 
 
 def _build_rule(fields: dict[str, Any]) -> Rule:
-    from pydantic import ValidationError
-
-    from vswitchctl.model.document.acl import Rule
-
     try:
         return Rule.model_validate(fields)
     except ValidationError as error:

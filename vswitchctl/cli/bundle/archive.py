@@ -1,7 +1,5 @@
 """Write a bundle as a compressed tar archive, with a file that says what the bundle lacks."""
 
-from __future__ import annotations
-
 import io
 import json
 import os
@@ -24,6 +22,8 @@ from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.views.common import View
 from vswitchctl.pki.private_file import write_private
 from vswitchctl.runtime.disk_faults import write_error
+lazy from vswitchctl.cli.bundle.without_daemon import WithoutDaemon
+lazy from vswitchctl.daemon.launch import running_settings
 
 TOP_FOLDER: Final = "vswitchctl-bundle"
 
@@ -65,10 +65,6 @@ def _collect(ctx: typer.Context) -> list[Folder]:
     except Unreachable as error:
         if not isinstance(daemon, Path):  # This computer's files say nothing about a remote daemon.
             raise
-        # These imports load most of the daemon, which takes a second.
-        from vswitchctl.cli.bundle.without_daemon import WithoutDaemon
-        from vswitchctl.daemon.launch import running_settings
-
         settings = running_settings(context.settings(ctx))
         with closing(WithoutDaemon(settings, error.message)) as files:
             return collect(files, settings.host if host == "." else host)

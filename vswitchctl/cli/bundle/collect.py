@@ -1,7 +1,5 @@
 """Collect the files of a bundle. A bundle has only the replies to the requests in this file."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Hold the files of one host within a size limit, and describe what they lack."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Define how a bundle reads the hosts, and read them through a daemon."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Read the hosts for a bundle from a host whose daemon is down."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Iterator
 

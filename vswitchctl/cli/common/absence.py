@@ -1,15 +1,13 @@
 """Name the hosts that are off for maintenance, and recognize the faults that their absence explains."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING
+lazy from json import dumps
 
 from vswitchctl.cli.common.output import note_line, print_lines
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.health import HealthView
+lazy from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence
+lazy from vswitchctl.cluster.daemons.silent_host import silent_host
+lazy from vswitchctl.model.views.health import HealthView
 
 
 def describe_absence(hosts: Collection[str]) -> str:
@@ -22,8 +20,6 @@ def describe_absence(hosts: Collection[str]) -> str:
 def report_absence(hosts: Collection[str], *, json: bool) -> None:
     """Name the hosts that a result omits on standard error, because a JSON array has no room for them."""
     if json:
-        from json import dumps
-
         print_lines([dumps({"absent_hosts": sorted(hosts)})], err=True)
     else:
         note_line(f"{describe_absence(hosts)}, so the result covers only the other hosts")
@@ -34,9 +30,6 @@ def find_expected_causes(faults: Iterable[HealthView], absent_hosts: Collection[
     if not absent_hosts:
         return set()
     # These modules load pydantic, which `apply` otherwise avoids.
-    from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence
-    from vswitchctl.cluster.daemons.silent_host import silent_host
-
     absences = [silent_host(host, PlannedAbsence.of(host)) for host in absent_hosts]
     absence_causes = {absence.cause for absence in absences}
     roots = root_causes(group_by_cause([*faults, *absences]))

@@ -1,24 +1,17 @@
 """Tell a user about running VMs that no topology has."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import typer
 
 from vswitchctl.cli.common import context
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.runtime.plurals import counted
 from vswitchctl.shell_words import shell_command
-
-if TYPE_CHECKING:
-    from vswitchctl.model.state.host_network import HostNetwork
+lazy from vswitchctl.model.state.host_network import HostNetwork
+lazy from vswitchctl.model.views.vms import AdoptableView
 
 
 def adoption_hints(ctx: typer.Context) -> list[str] | None:
     """Return a line for each network to adopt, or None if the daemon is stopped, too old or refuses."""
-    from vswitchctl.model.views.vms import AdoptableView
-
     try:
         with context.client(ctx) as client:
             views = client.list("/vms:adoptable", AdoptableView)

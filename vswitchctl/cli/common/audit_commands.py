@@ -1,8 +1,6 @@
 """The commands `acl record`, `acl suggest` and `acl clear-record`, for interfaces in audit mode."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 from urllib.parse import quote
 
 import typer
@@ -18,9 +16,7 @@ from vswitchctl.cli.common.output import (
     warning_line,
 )
 from vswitchctl.cli.common.output_file import printed_to
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.audit import AclAuditView, AuditEntryView
+lazy from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, ClearedAuditView
 
 COLUMNS = ("DIRECTION", "PEER", "NAME", "PROTOCOL", "PORT", "KIND", "COUNT", "ALLOWED NOW")
 
@@ -90,8 +86,6 @@ def suggest(
 
 def clear_record(ctx: typer.Context, endpoint: EndpointArgument, json: JsonOption = False) -> None:
     """Clear the record of an interface in audit mode on all hosts. The interface stays in audit mode."""
-    from vswitchctl.model.views.audit import ClearedAuditView
-
     with context.client(ctx) as client:
         view = client.one("DELETE", _audit_path(endpoint), ClearedAuditView)
     if json:
@@ -105,8 +99,6 @@ def _audit_path(endpoint: str) -> str:
 
 
 def _read_audit(ctx: typer.Context, endpoint: str, *, wide: bool) -> AclAuditView:
-    from vswitchctl.model.views.audit import AclAuditView
-
     with context.client(ctx) as client:
         return client.one("GET", _audit_path(endpoint), AclAuditView, wide=wide)
 

@@ -3,22 +3,21 @@
 If the request fails, no names are suggested.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
 
 from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.cli.common.context import daemon_at, invocation
+lazy from vswitchctl.errors import VswitchctlError
+lazy from vswitchctl.pipeline.tables import TABLES
 
 SECONDS = scaled(3.0)
 """The number of seconds that shell completion waits for the daemon before giving up."""
@@ -30,9 +29,6 @@ Completer = Callable[[typer.Context, str], list[str]]
 @contextlib.contextmanager
 def _open_client(ctx: typer.Context) -> Iterator[Client]:
     """Yield an API client for shell completion, using any --socket or --url option typed so far."""
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.cli.common.context import daemon_at, invocation
-
     # Typer skips the global options callback during completion, so read the options directly.
     options = invocation(ctx)
     params = ctx.find_root().params
@@ -70,8 +66,6 @@ def completing(
     """
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
-        from vswitchctl.errors import VswitchctlError
-
         matches: set[str] = set()
         cleanup = contextlib.ExitStack()
         failures = (VswitchctlError, ValueError, KeyError, TypeError, OSError)
@@ -124,8 +118,6 @@ bridges = completing(
 
 def tables(incomplete: str) -> list[str]:
     """Complete the last name in a comma-separated list of OpenFlow table names."""
-    from vswitchctl.pipeline.tables import TABLES
-
     before, comma, last = incomplete.rpartition(",")
     return [f"{before}{comma}{table.name}" for table in TABLES if table.name.startswith(last)]
 
@@ -149,8 +141,6 @@ NetworkOption = Annotated[
 
 
 def _remember_host(ctx: typer.Context, value: str | None) -> str | None:
-    from vswitchctl.cli.common.context import invocation
-
     if value is not None:
         invocation(ctx).host = value
     return value

@@ -1,24 +1,23 @@
 """Global options, settings and the API client of a command."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
+lazy from pydantic import ValidationError
 
 from vswitchctl.cli.common.output import progress
 from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.runtime.time_scale import read_time_scale
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.api_client.remote import Remote
-    from vswitchctl.settings import Settings
+lazy from vswitchctl import config_file
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.remote import Remote
+lazy from vswitchctl.daemon.launch import running_settings
+lazy from vswitchctl.settings import PREFIX, Settings
 
 
 @dataclass
@@ -115,11 +114,6 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
     The order of precedence is: command-line options, VSWITCHCTL_* environment variables, the configuration
     file, and the defaults. Pass the command-line options as keyword arguments, with None for an unset option.
     """
-    from pydantic import ValidationError
-
-    from vswitchctl import config_file
-    from vswitchctl.settings import PREFIX, Settings
-
     config_file.check_names(Settings.model_fields)
     options: dict[str, Any] = {"api_socket": invocation(ctx).socket, **given}
     try:
@@ -135,8 +129,6 @@ def settings(ctx: typer.Context, **given: str | None) -> Settings:
 
 def local_settings(ctx: typer.Context) -> Settings:
     """Return the settings of this host's daemon, for a command that needs root to reconfigure the host."""
-    from vswitchctl.daemon.launch import running_settings
-
     if os.geteuid() != 0:
         raise UserError(
             f"only root can run '{ctx.command_path}'", f"run the command as root: sudo {ctx.command_path}"
@@ -151,8 +143,6 @@ def local_settings(ctx: typer.Context) -> Settings:
 
 def client(ctx: typer.Context, host: str | None = None) -> Client:
     """Return an API client without connecting to the daemon yet. `host` overrides the --host option."""
-    from vswitchctl.api_client.client import Client
-
     options = invocation(ctx)
     return _with_progress(
         Client(daemon_at(ctx), host or options.host, options.missing, absent=options.absent)
@@ -170,8 +160,6 @@ def apply_client(ctx: typer.Context) -> Client:
     The client avoids pydantic if possible, because importing pydantic takes longer than applying a small
     change.
     """
-    from vswitchctl.api_client.client import Client
-
     socket = _socket_without_validation(invocation(ctx))
     return client(ctx) if socket is None else _with_progress(Client(socket, validate=False))
 
@@ -204,8 +192,6 @@ def _socket_without_validation(options: Invocation) -> Path | None:
 
     Return None if the caller must load the full settings instead, for example for --host or a remote daemon.
     """
-    from vswitchctl import config_file
-
     is_remote = options.url and options.socket is None
     if options.json or options.host or is_remote:
         return None
@@ -228,8 +214,6 @@ def _socket_without_validation(options: Invocation) -> Path | None:
 
 def daemon_at(ctx: typer.Context) -> Path | Remote:
     """Return the daemon's socket path or remote address. Raise UserError if a setting is invalid."""
-    from vswitchctl.api_client.remote import Remote
-
     options = invocation(ctx)
     if options.url is not None and options.socket is None:
         return Remote(options.url, options.token_file, options.ca_file)

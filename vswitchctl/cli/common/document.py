@@ -3,24 +3,20 @@
 A topology can be written as a Python script. Only the CLI executes the script, never the daemon.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from vswitchctl.api_client.transport import YamlFile
 from vswitchctl.cli.common.output import print_findings, progress
 from vswitchctl.cli.warning_text import finding_lines
 from vswitchctl.errors import Unreachable, UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.views.plan import PlanView
-    from vswitchctl.model.views.topology import TopologyDocument
-    from vswitchctl.topology.document import Document
-
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.model.views.topology import TopologyDocument
+lazy from vswitchctl.topology.accepted_findings import without_accepted
+lazy from vswitchctl.topology.document import Document
+lazy from vswitchctl.topology.load import load
 
 MAX_YAML_BYTES = 16 * 2**20
 """The maximum size in bytes of a YAML topology file that the CLI uploads for the daemon to parse.
@@ -31,8 +27,6 @@ The value is a copy of `MAX_BYTES` in topology/loading/marked_data.py, because i
 
 def load_file(file: Path) -> Document:
     """Load a topology file with its errors and warnings. Raise UserError if the path is a directory."""
-    from vswitchctl.topology.load import load
-
     if file.is_dir():
         raise UserError(f"{file} is a directory", "give the path of a topology file instead")
     with progress("checking the file"):
@@ -58,9 +52,6 @@ def plan_file(
         else:
             print_findings(finding_lines(plan.findings, plan.finding_details, verbose=verbose))
             return yaml_file, plan
-    from vswitchctl.model.views.topology import TopologyDocument
-    from vswitchctl.topology.accepted_findings import without_accepted
-
     loaded = load_file(file)
     document = TopologyDocument(topology=loaded.require(), sources=loaded.sources)
     findings = loaded.warnings
@@ -85,8 +76,6 @@ def read_document(file: Path) -> TopologyDocument:
 
     If the file is invalid, raise InvalidTopology with all errors.
     """
-    from vswitchctl.model.views.topology import TopologyDocument
-
     document = load_file(file)
     topology = document.require()
     print_findings(document.warnings)

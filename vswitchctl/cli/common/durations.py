@@ -1,7 +1,5 @@
 """Parse the durations and the points in time that options accept."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Final

@@ -1,7 +1,5 @@
 """A console for the Rich library that escapes control characters. `output.console()` returns it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ The command asks for the log of each host separately, and the connected daemon f
 therefore keeps its own position after a reconnection, and a host may run an older release.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +13,7 @@ from functools import partial
 from itertools import accumulate
 from queue import Queue
 from threading import Thread
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import typer
 
@@ -42,10 +40,8 @@ MAX_WAITING_ENTRIES: Final = 1000
 NEW_HOST_INTERVAL: Final = scaled(30.0)
 """A command that follows the logs looks for new hosts at this interval, in seconds."""
 
-Entry = TypeVar("Entry", EventView, AclLogLine)
 
-
-class HostLogs(Generic[Entry]):
+class HostLogs[Entry: (EventView, AclLogLine)]:
     """The logs of all hosts, or of the host that --host selects. Each entry is returned with its host."""
 
     def __init__(self, ctx: typer.Context, read: Callable[[Client], Sequence[Entry]]) -> None:
@@ -163,7 +159,9 @@ class HostLogs(Generic[Entry]):
         return "" if host == CONNECTED_HOST else host
 
 
-def print_as_data(entries: Iterable[tuple[str, Entry]], *, is_stream: bool) -> None:
+def print_as_data[Entry: (EventView, AclLogLine)](
+    entries: Iterable[tuple[str, Entry]], *, is_stream: bool
+) -> None:
     """Print the entries with their hosts as one document, or as a stream that has a record for each."""
     records = ({"host": host, **dict(entry)} for host, entry in entries)
     if is_stream:

@@ -1,7 +1,5 @@
 """Handle Ctrl-C (SIGINT) during a migration: ask the daemon to abort, and still report the outcome."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The commands `acl list`, `group list`, `node list` and `host list`, which are aliases of `show`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

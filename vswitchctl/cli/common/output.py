@@ -4,28 +4,30 @@ Control characters and newlines are escaped, so that a malicious object name can
 `print_lines` to print several lines.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
+from typing import BinaryIO, Final, TextIO
+lazy from json import dumps
+
+lazy import typer
+lazy from pydantic import BaseModel
+lazy from pydantic_core import PydanticSerializationError, to_json, to_jsonable_python
+lazy from rich.console import Console
+lazy from rich.segment import Segments
+lazy from rich.text import Text
 
 from vswitchctl.cli.common.progress import Step, show_progress
 from vswitchctl.cli.common.short_names import display_line
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.control_characters import escape_document, escape_line, escape_markup
-
-if TYPE_CHECKING:
-    from pydantic import BaseModel
-    from rich.console import Console
-    from rich.text import Text
-
-    from vswitchctl.cli.common.table_layout import Cell
-    from vswitchctl.errors import VswitchctlError
-    from vswitchctl.model.views.common import OnHost
+lazy from vswitchctl.cli.common.escaping_console import EscapingConsole
+lazy from vswitchctl.cli.common.table_layout import Cell, lay_out
+lazy from vswitchctl.cli.common.yaml_output import yaml_text
+lazy from vswitchctl.errors import InvalidTopology, VswitchctlError
+lazy from vswitchctl.model.views.common import OnHost
 
 PIPE_WIDTH = 100_000
 """The console width if the output is not a terminal. The value is so large that table rows never wrap."""
@@ -61,8 +63,6 @@ def console(*, err: bool = False, pipe_width: int = PIPE_WIDTH) -> Console:
 
     The console uses colours only on a terminal, and only if NO_COLOR is not set (no-color.org).
     """
-    from vswitchctl.cli.common.escaping_console import EscapingConsole
-
     stream = sys.stderr if err else sys.stdout
     width = None if stream.isatty() or "COLUMNS" in os.environ else pipe_width
     return EscapingConsole(file=stream, width=width, highlight=False, markup=False, emoji=False)
@@ -127,25 +127,17 @@ def write_binary(data: bytes) -> None:
 def print_json(value: BaseModel | Sequence[BaseModel | dict[str, object]] | dict[str, object]) -> None:
     """Print a value as one JSON document, or as a YAML document if the user has asked for YAML."""
     if PRINTS_YAML.get():
-        from vswitchctl.cli.common.yaml_output import yaml_text
-
         print_document(yaml_text(value))
         return
-    from pydantic_core import PydanticSerializationError, to_json, to_jsonable_python
-
     try:
         text = to_json(value, indent=2).decode()
     except PydanticSerializationError:  # Fall back to `json` for file names that are not UTF-8.
-        from json import dumps
-
         text = dumps(to_jsonable_python(value), indent=2, ensure_ascii=False)
     print_document(text)
 
 
 def print_record(value: BaseModel | Sequence[BaseModel] | dict[str, object]) -> None:
     """Print one item of a stream at once, as a line of JSON or as a YAML document."""
-    from pydantic_core import to_json
-
     if PRINTS_YAML.get():
         print_text("---")
         print_json(value)
@@ -161,8 +153,6 @@ def can_ask() -> bool:
 
 def ask_yes_or_no(question: str, *, err: bool = True, abort: bool = False) -> bool:
     """Ask the user a yes/no question. If `abort` is true, answering no raises typer.Abort."""
-    import typer
-
     return typer.confirm(display_line(question), err=err, abort=abort)
 
 
@@ -206,8 +196,6 @@ def report_error(error: VswitchctlError, *, json: bool) -> None:
 
     With --json, also print the error as JSON on standard output.
     """
-    from vswitchctl.errors import InvalidTopology
-
     if json:
         print_json(_error_as_json(error))
     if isinstance(error, InvalidTopology):
@@ -217,21 +205,15 @@ def report_error(error: VswitchctlError, *, json: bool) -> None:
 
 
 def _error_as_json(error: VswitchctlError) -> dict[str, object]:
-    from vswitchctl.errors import InvalidTopology
-
     findings = list(error.findings) if isinstance(error, InvalidTopology) else []
     return {"error": error.message, "remedy": error.remedy, "findings": findings}
 
 
 def _label_message(label: str, style: str, message: str) -> Text:
-    from rich.text import Text
-
     return Text.assemble((f"{label}: ", style), message)
 
 
 def status_text(status: str) -> Text:
-    from rich.text import Text
-
     return Text(status, style=STATUS_STYLES.get(status, ""))
 
 
@@ -245,18 +227,12 @@ def print_views(columns: Sequence[str], rows: Iterable[Sequence[Cell]], views: S
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[Cell]]) -> None:
     """Print a table that fits the terminal. Long cells are wrapped and never truncated."""
-    from rich.text import Text
-
     header = [Text(display_line(column), style="bold") for column in columns]
     print_rows([header, *rows])
 
 
 def print_rows(rows: Sequence[Sequence[Cell]]) -> None:
     """Print a table that has no header."""
-    from rich.segment import Segments
-
-    from vswitchctl.cli.common.table_layout import lay_out
-
     terminal = console()
     with progress(f"formatting {len(rows)} rows"), terminal.capture() as capture:
         terminal.print(Segments(lay_out(terminal, rows)), crop=False)

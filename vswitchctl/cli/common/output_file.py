@@ -1,7 +1,5 @@
 """Write the file of the option --output, so that a failure leaves the previous content."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -1,14 +1,9 @@
 """Preview the change of one ACL or group."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
-    from vswitchctl.model.state.intent import PolicyChange
-    from vswitchctl.model.views.plan import PlanView
-    from vswitchctl.model.views.topology import TopologyDocument
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.model.state.intent import PolicyChange
+lazy from vswitchctl.model.views.plan import PlanView
+lazy from vswitchctl.model.views.topology import TopologyDocument
 
 
 def read_current(client: Client, topology: str) -> tuple[int, TopologyDocument]:

@@ -1,7 +1,5 @@
 """Show on a terminal what a slow command is doing."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

@@ -5,20 +5,16 @@ so entity IDs and values in quotes or brackets, which users copy into commands a
 Documents, JSON and YAML are never shortened.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.runtime.control_characters import escape_line
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
 
 _NIC: Final = re.compile(
     r"(?<![^\s(])[\w./-]+(:[0-9a-f]{2}){6}"

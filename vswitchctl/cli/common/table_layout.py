@@ -1,10 +1,8 @@
 """Arrange cells in columns. The tables of Rich take 0.2 ms for each cell, which is too slow for a site."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
-from typing import Final, TypeAlias
+from typing import Final
 
 from rich.console import Console
 from rich.segment import Segment
@@ -13,7 +11,7 @@ from rich.text import Text
 from vswitchctl.cli.common.escaping_console import escape_in_place
 from vswitchctl.cli.common.short_names import display_line
 
-Cell: TypeAlias = str | Text | list[str]
+type Cell = str | Text | list[str]
 """A list is a cell with several lines."""
 
 GAP: Final = 2

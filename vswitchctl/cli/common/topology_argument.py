@@ -1,16 +1,19 @@
 """Resolve a command-line argument that is either the name of a topology or the path of its file."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.errors import InvalidTopology, NotFound, UserError
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
+lazy from vswitchctl.cli.common.document import load_file
+lazy from vswitchctl.model.views.inventory import TopologyView
+lazy from vswitchctl.topology.formats.input_files import FORMATS, place_of_file, read_file
+lazy from vswitchctl.topology.formats.json_source import read_json
+lazy from vswitchctl.topology.formats.yaml_source import read_yaml
+lazy from vswitchctl.topology.load import load_bytes
+lazy from vswitchctl.topology.loading.marked_data import Source, Unreadable, decode
 
 FILE_SUFFIXES: Final = (".yaml", ".yml", ".json", ".graphml", ".py")
 
@@ -80,8 +83,6 @@ def only_topology(client: Client, *, destroyed: bool = False) -> str:
 
 def applied_names(client: Client) -> list[str]:
     """Fetch the names of the applied topologies. The daemon replies without querying other hosts."""
-    from vswitchctl.model.views.inventory import TopologyView
-
     return [view.name for view in client.list("/topologies", TopologyView, host=".")]
 
 
@@ -97,11 +98,6 @@ def has_history(client: Client, name: str) -> bool:
 
 def name_in_file(file: Path) -> str:
     """Read the topology's name from a file. Errors elsewhere in a YAML or JSON file are ignored."""
-    from vswitchctl.cli.common.document import load_file
-    from vswitchctl.topology.formats.input_files import FORMATS, place_of_file, read_file
-    from vswitchctl.topology.load import load_bytes
-    from vswitchctl.topology.loading.marked_data import Source, Unreadable, decode
-
     source = Source(place_of_file(file))
     if file.suffix.lower() == ".py" or file.is_dir():
         return load_file(file).require().name
@@ -125,9 +121,6 @@ def name_in_file(file: Path) -> str:
 
 def _declared_name(text: str, is_json: bool) -> str | None:
     """Return the `name` value of a topology file, or None if that key is missing or repeated."""
-    from vswitchctl.topology.formats.json_source import read_json
-    from vswitchctl.topology.formats.yaml_source import read_yaml
-
     names = [name for _quote, name in NAME_LINE.findall(text)]
     if len(names) > 1:
         return None

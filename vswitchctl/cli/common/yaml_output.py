@@ -1,7 +1,5 @@
 """Write the result of a command as YAML, for the option `-o yaml`."""
 
-from __future__ import annotations
-
 import re
 
 import yaml

@@ -1,7 +1,5 @@
 """The examples in the help texts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 EXAMPLES: Final[dict[str, dict[str, str]]] = {

@@ -4,14 +4,13 @@ Read-only commands are translated, so `get vms` runs `show vms`. Other commands,
 hint about the right command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.errors import UserError
 from vswitchctl.shell_words import DAEMON_LOG, shell_word
+lazy from vswitchctl.cli.show.nouns import NOUNS
 
 LIST_VERBS: Final = ("list", "ls")
 SHOW_VERBS: Final = ("show", "get", "describe", "inspect", "info")
@@ -193,8 +192,6 @@ def translate(arguments: list[str], commands: Collection[str]) -> list[str]:
         return [SYNONYMS[first], *rest]
     if first in ADVICE:
         raise _refusal([first], rest, ADVICE[first])
-    from vswitchctl.cli.show.nouns import NOUNS
-
     return _translate_noun(first, NOUNS[first], rest, commands) if first in NOUNS else arguments
 
 

@@ -3,8 +3,6 @@
 A command's own options take precedence. For example, `graph -o FILE` still names an output file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Recognise an everyday task by the words of a command that does not exist, and say how it is done."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

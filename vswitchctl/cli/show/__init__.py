@@ -4,8 +4,6 @@ An object type, such as `networks` or `vms`, is called a noun. `nouns.py` lists 
 and `catalog.py` defines how the objects of each noun are read and printed.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -14,6 +12,8 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.show.completion import complete_name, complete_noun
 from vswitchctl.cli.show.nouns import SPELLINGS
+lazy from vswitchctl.cli.show.dispatch import show_objects
+lazy from vswitchctl.cli.show.site import Site
 
 
 def show(
@@ -61,8 +61,5 @@ def show(
 
     With --json, the key 'related' of a single object lists the objects that belong to it.
     """
-    from vswitchctl.cli.show.dispatch import show_objects
-    from vswitchctl.cli.show.site import Site
-
     with context.client(ctx) as client:
         show_objects(ctx, Site(client, topology, context.invocation(ctx).missing), noun, name, json)

@@ -1,9 +1,7 @@
 """The object types of the `show` command, each with its API route, table columns and related objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from vswitchctl.cli.acl_counters import print_rules
 from vswitchctl.cli.show.cells import (
@@ -16,9 +14,9 @@ from vswitchctl.cli.show.cells import (
 from vswitchctl.cli.show.noun import Noun, Reader
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.identifiers import split_end, split_link_number, split_portgroup, with_link_number
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.learned import read_all_addresses, read_interfaces
+lazy from vswitchctl.cli.show.leases import read_addresses, read_subnets
+lazy from vswitchctl.cli.show.site import Site
 
 
 def _create_reader(path: str) -> Reader:
@@ -40,26 +38,18 @@ def _read_hosts(site: Site) -> Sequence[Any]:
 
 
 def _read_subnets(site: Site) -> Sequence[Any]:
-    from vswitchctl.cli.show.leases import read_subnets
-
     return read_subnets(site)
 
 
 def _read_addresses(site: Site) -> Sequence[Any]:
-    from vswitchctl.cli.show.leases import read_addresses
-
     return read_addresses(site)
 
 
 def _read_all_addresses(site: Site) -> Sequence[Any]:
-    from vswitchctl.cli.show.learned import read_all_addresses
-
     return read_all_addresses(site)
 
 
 def _read_interfaces(site: Site) -> Sequence[Any]:
-    from vswitchctl.cli.show.learned import read_interfaces
-
     return read_interfaces(site)
 
 

@@ -1,20 +1,15 @@
 """Format the values of objects for tables and detailed views."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from math import log2
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from pydantic import BaseModel
+lazy from rich.text import Text
 
 from vswitchctl.cli.common.output import status_text
-
-if TYPE_CHECKING:
-    from rich.text import Text
-
-    from vswitchctl.model.views.inventory import TopologyView
-    from vswitchctl.model.views.objects import NatView
+lazy from vswitchctl.model.views.inventory import TopologyView
+lazy from vswitchctl.model.views.objects import NatView
 
 MAX_EXACT_COUNT: Final = 2**32
 """The largest address count that a table shows exactly. Larger counts are shown as a power of two."""

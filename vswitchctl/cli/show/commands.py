@@ -1,7 +1,5 @@
 """Redirect `show flows` to the `flows` command, `show events` to the `events` command, and so on."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from inspect import signature
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Shell completion for the arguments of `show`: the object type and the object name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

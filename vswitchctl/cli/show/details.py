@@ -1,9 +1,9 @@
 """Print the details of an object: its fields, health, line in the topology file and related objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+lazy from rich.text import Text
 
 from vswitchctl.cli.common.output import console, print_json, print_text
 from vswitchctl.cli.show.catalog import CATALOG, ENTITIES
@@ -14,9 +14,7 @@ from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import entity_id
 from vswitchctl.runtime.differences import without_keys
 from vswitchctl.shell_words import shell_command
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.site import Site
 
 TITLES: Final = {
     "acls": "ACLs", "dhcp": "DHCP domain", "id": "ID", "mac": "MAC", "mtu": "MTU", "nat": "NAT",
@@ -144,8 +142,6 @@ def _json_details(site: Site, match: Match) -> dict[str, object]:
 
 
 def _print_details(site: Site, match: Match) -> None:
-    from rich.text import Text
-
     related = {plural: views for plural, views in _related(site, match) if views}
     lines = [(f"{_title(name)}:", cell(value)) for name, value in _fields(site, match, related).items()]
     lines = [(title, text) for title, text in lines if text]

@@ -1,11 +1,9 @@
 """Decide what the arguments of `show` mean, and find the objects that they name."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import ip_address
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import typer
 
@@ -20,9 +18,8 @@ from vswitchctl.cli.show.tables import json_of, print_objects
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.shell_words import shell_word
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.topology.addresses.ranges import Span
 
 LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
 """This table makes `show acls` list the ACL rules, and `show addresses` list the subnets."""
@@ -137,8 +134,6 @@ def _rows_with_address(views: Sequence[Any], text: str) -> list[Any]:
     """Return the table rows that match the IP address `text`, either exactly or by address range."""
     if not _is_address(text):
         return []
-    from vswitchctl.topology.addresses.ranges import Span
-
     span = Span.of(text)
     return [view for view in views if getattr(view, "address", "") and Span.of(view.address).covers(span)]
 

@@ -1,10 +1,8 @@
 """Add the addresses that the routers have learned to those that the topologies declare."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address, ip_network
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from vswitchctl.cli.common.output import warn_of_missing_hosts, warning_line
 from vswitchctl.cli.macs import warn_of_full_ports
@@ -12,9 +10,7 @@ from vswitchctl.cli.show.leases import LeasedAddress, read_addresses
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.views.connections import MacView
 from vswitchctl.model.views.objects import InterfaceView
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.site import Site
 
 
 class LearnedAddress(LeasedAddress):

@@ -3,17 +3,13 @@
 Each host sends probes to the DHCP addresses of its VMs. If a VM replies, `show` reports its lease as 'taken'.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.objects import AddressView, SubnetView
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.site import Site
 
 LeaseState = Literal["", "taken", "not taken", "inactive", "unknown"]
 

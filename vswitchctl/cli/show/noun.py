@@ -1,13 +1,10 @@
 """The `Noun` class, which defines how `show` reads, names and prints one type of object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.site import Site
 
 Reader = Callable[["Site"], Sequence[Any]]
 Relation = Callable[[Any, Any], bool]

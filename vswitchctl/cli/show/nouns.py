@@ -3,8 +3,6 @@
 Other commands import this module, so this module must avoid slow imports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

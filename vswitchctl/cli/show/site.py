@@ -1,19 +1,15 @@
 """Read the lists that `show` needs from the daemon. Each list is requested only once."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from vswitchctl.cli.common.output import warning_line
 from vswitchctl.cli.common.topology_argument import topology_name
 from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
 from vswitchctl.errors import NotFound
 from vswitchctl.model.views.object_health import SiteHealth
-
-if TYPE_CHECKING:
-    from vswitchctl.api_client.client import Client
+lazy from vswitchctl.api_client.client import Client
 
 LIST_VIEWS = {
     "/acls": "vswitchctl.model.views.acls:AclRuleView",

@@ -3,19 +3,16 @@
 The functions import `vswitchctl.topology` only when they run, because that package is slow to import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from vswitchctl.cli.parsing.tasks import advise_on_task
 from vswitchctl.cli.show.nouns import NOUNS, SPELLINGS
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.shell_words import shell_command
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.noun import Noun
-    from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.cli.show.noun import Noun
+lazy from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.topology.similar_names import list_some, nearest
 
 ALL_NOUNS: Final = f"choose one of these kinds of objects: {', '.join(SPELLINGS)}"
 
@@ -27,8 +24,6 @@ Many object types have short names, so a lower value would produce a suggestion 
 
 
 def similar_noun(word: str) -> str | None:
-    from vswitchctl.topology.similar_names import nearest
-
     return nearest(word, NOUNS, cutoff=MIN_SIMILARITY)
 
 
@@ -44,8 +39,6 @@ def unknown_noun(word: str, name: str | None) -> UserError:
 
 def unknown_word(word: str, names: Sequence[str]) -> NotFound:
     """Return the error for a word that is neither an object type nor the name of an object."""
-    from vswitchctl.topology.similar_names import nearest
-
     similar = nearest(word, [*NOUNS, *names], cutoff=MIN_SIMILARITY) or nearest(word, names)
     remedy = f"did you mean '{similar}'?" if similar else advise_on_task([word]) or ALL_NOUNS
     return NotFound(f"'{word}' is neither a kind of object nor the name of an object", remedy)
@@ -53,8 +46,6 @@ def unknown_word(word: str, names: Sequence[str]) -> NotFound:
 
 def remedy_for_name(noun: Noun, views: Sequence[Any], name: str) -> str:
     """Return the advice for an unknown name: a similar object name, or a list of the existing names."""
-    from vswitchctl.topology.similar_names import list_some, nearest
-
     usual_names = list(dict.fromkeys(noun.primary_name(view) for view in views))
     all_names = list(usual_names)
     for view in views:
@@ -70,8 +61,6 @@ def missing_hosts_text(site: Site) -> str:
 
     Return an empty string if all hosts replied.
     """
-    from vswitchctl.topology.similar_names import list_some
-
     # The key "*" is not a host. It means that the daemon could not list the other hosts.
     hosts = sorted((site.missing_hosts.keys() - {"*"}) | site.client.absent_hosts)
     if not hosts:

@@ -1,18 +1,16 @@
 """Print the objects that `show` lists as a table or as JSON, and explain any problems that they have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from rich.text import Text
 
 from vswitchctl.cli.common.output import console, print_rows, print_table, print_text, status_text
 from vswitchctl.cli.show.cells import cell
-
-if TYPE_CHECKING:
-    from vswitchctl.cli.show.noun import Noun
-    from vswitchctl.cli.show.site import Site
-    from vswitchctl.model.views.health import HealthView
+lazy from vswitchctl.cli.show.noun import Noun
+lazy from vswitchctl.cli.show.site import Site
+lazy from vswitchctl.model.views.health import HealthView
 
 MAX_NAMED: Final = 3
 """If more than this many objects are out of sync for the same reason, one line summarizes them all."""
@@ -75,8 +73,6 @@ def print_objects(
 
 def _print_status_reasons(views: Sequence[Any]) -> None:
     """Print why objects are not in sync. A reason that many objects share is printed once."""
-    from rich.text import Text
-
     labels_by_reason: dict[tuple[str, str], list[str]] = {}
     for view in views:
         for part in getattr(view, "nics", (view,)):  # A VM has a status for each of its NICs.
@@ -95,8 +91,6 @@ def _print_status_reasons(views: Sequence[Any]) -> None:
 
 def _print_health_reasons(health: Sequence[HealthView | None]) -> None:
     """Print why the listed objects are unhealthy, without repeating any reason."""
-    from rich.text import Text
-
     faults = {(part.health, part.reason): None for part in health if part and part.is_fault and part.reason}
     for state, reason in faults:
         console().print(Text.assemble(status_text(state), f": {reason}"))

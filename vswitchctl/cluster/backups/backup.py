@@ -4,8 +4,6 @@ The database keeps running during these operations. It can be standalone or clus
 `intent/copies/restore.py` restores a backup.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import tempfile

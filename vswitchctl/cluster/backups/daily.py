@@ -1,7 +1,5 @@
 """Write the daily backup of the database, and delete the backups that are no longer needed."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The record is in the run directory, so a full disk does not prevent writing it. 
 the monotonic clock. A backup therefore does not become overdue while the host is off or its time is wrong.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Restore a backup in place of a database that is too damaged to start."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -1,13 +1,11 @@
 """Turn error responses of a daemon's API (problem documents, RFC 9457) back into exceptions."""
 
-from __future__ import annotations
-
 import json
 import re
 import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import IO, Any, Protocol, TypeVar
+from typing import IO, Any, Protocol
 
 from pydantic import ValidationError
 
@@ -25,6 +23,7 @@ from vswitchctl.errors import (
 )
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import Problem
+lazy from vswitchctl.topology.document import Finding
 
 _ERRORS: dict[str, type[VswitchctlError]] = {
     "not-found": NotFound,
@@ -37,8 +36,6 @@ _ERRORS: dict[str, type[VswitchctlError]] = {
     "too-many-requests": RetryableError,
     "internal-error": InternalError,
 }
-
-E = TypeVar("E", bound=BaseException)
 
 
 class HostUnreachable(Unreachable):
@@ -119,9 +116,6 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
 
 
 def _parse_finding(item: dict[str, Any]) -> object:
-    # This import is deferred because it loads networkx, which is needed only for topology errors.
-    from vswitchctl.topology.document import Finding
-
     try:
         return Finding(**item)
     except TypeError:
@@ -141,7 +135,7 @@ def unreachable_hosts(response: HttpResponse) -> dict[str, str]:
     return {json.loads(host): json.loads(reason or '""') for host, reason in matches}
 
 
-def find_cause(error: BaseException | None, kind: type[E]) -> E | None:
+def find_cause[E: BaseException](error: BaseException | None, kind: type[E]) -> E | None:
     """Search an exception and its causes for the first exception of type `kind`.
 
     An OSError matches only if it has an errno.

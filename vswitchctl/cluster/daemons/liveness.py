@@ -6,8 +6,6 @@ daemon. A host must stay in the database as long as its daemon is running.
 A silent daemon does not mean that its host is dead. `hosts/recovery/dead_hosts.py` decides that.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.cluster.daemons.peers import Peers

@@ -1,7 +1,5 @@
 """Send HTTPS requests to the daemons of other hosts, authenticated by this host's certificate."""
 
-from __future__ import annotations
-
 import gzip
 import logging
 import socket

@@ -4,8 +4,6 @@ An absence is planned only if the host's maintenance has found it safe to switch
 may still run VMs, and so may a host whose daemon accepts a connection but does not reply.
 """
 
-from __future__ import annotations
-
 from typing import Final, Self
 
 from vswitchctl.cluster.daemons.api_errors import HostUnreachable

@@ -1,7 +1,5 @@
 """Find out which addresses this host has, and which TCP ports of other hosts it can reach."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable, Mapping

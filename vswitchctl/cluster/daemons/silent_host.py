@@ -1,7 +1,5 @@
 """Report the health of a host whose daemon does not reply."""
 
-from __future__ import annotations
-
 from vswitchctl.cluster.daemons.api_errors import HostUnreachable
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.views.health import Health, HealthView, host_cause

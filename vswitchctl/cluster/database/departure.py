@@ -1,7 +1,5 @@
 """Remove this host from the database cluster when vswitchctl is uninstalled."""
 
-from __future__ import annotations
-
 from vswitchctl.cluster.daemons.ports import is_listening
 from vswitchctl.cluster.database.members import LEAVE_SECONDS, Cluster
 from vswitchctl.drivers.processes.directory_lock import lock_directory

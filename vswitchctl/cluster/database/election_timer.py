@@ -5,8 +5,6 @@ database for a client. A longer timer prevents needless elections, but delays th
 leader. `scripts/bench/run elections` measures the stalls.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import re

@@ -4,8 +4,6 @@ The faults include a lost quorum, unreachable or lagging database servers, and a
 doctor` and `vswitchctl db status` print these faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keep what a host knows about the members without the database: its saved record, and newer addresses."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -4,8 +4,6 @@ A follower acknowledges the changes of all hosts, although its daemon replicates
 therefore renewed whenever the file changes, which it does not on an idle site.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from contextlib import suppress

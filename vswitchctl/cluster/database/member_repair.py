@@ -1,7 +1,5 @@
 """Repair this host's database member after a full disk, as soon as the disk has room again."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from typing import Final

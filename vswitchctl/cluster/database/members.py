@@ -4,8 +4,6 @@ This module creates, joins, leaves and recovers a cluster, removes cluster membe
 Each operation checks its preconditions before it changes anything, and is rolled back if it fails.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging

@@ -1,7 +1,5 @@
 """Ask the database which hosts the topologies use, without loading the topologies."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.drivers.ovsdb.select import as_list, find_served, select

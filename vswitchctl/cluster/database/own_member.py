@@ -1,7 +1,5 @@
 """Check the local database server periodically for faults such as a full disk, and repair what it left."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

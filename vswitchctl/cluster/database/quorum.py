@@ -1,7 +1,5 @@
 """Check whether this host's database server can reach a majority of the cluster members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.cluster.database.status_text import parse_status
@@ -33,6 +31,6 @@ def has_lost_quorum(remote: str, database: str) -> bool:
     try:
         status = parse_status(str(call(f"{UNIX}{control}", "cluster/status", [database], REPLY_TIMEOUT)))
     # Report no quorum loss for a standalone database, or a server that vswitchctl did not start.
-    except (CallFailed, CallRefused, InternalError):
+    except CallFailed, CallRefused, InternalError:
         return False
     return 2 * sum(member.reachable for member in status.members) <= len(status.members)

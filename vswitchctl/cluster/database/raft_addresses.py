@@ -5,8 +5,6 @@ identifies a server by its ID, and uses the address only to connect (raft_open_c
 members therefore keep their votes and their log entries, and the newest log wins the next election as usual.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator, Mapping

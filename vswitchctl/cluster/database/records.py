@@ -1,7 +1,5 @@
 """Define the records that describe a cluster. Every host can read them, so they contain no secret."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, Self

@@ -4,8 +4,6 @@ An automatic update may reach all members at the same time. The members therefor
 each member also checks that the others can keep the quorum without it.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

@@ -15,8 +15,6 @@ These are the lines that matter, as a leader prints them:
         b2c3 (b2c3 at ssl:192.0.2.2:6643) next_index=10 match_index=9 last msg 120 ms ago
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """Run tcpdump whenever the captured interface has a device on this host."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Receive the packets that another host captures."""
 
-from __future__ import annotations
-
 import threading
 from base64 import b64decode
 from collections.abc import Iterator

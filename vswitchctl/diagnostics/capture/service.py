@@ -1,7 +1,5 @@
 """Start and stop the packet captures of this daemon."""
 
-from __future__ import annotations
-
 import threading
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Run one capture on the endpoint's host and on all hosts to which the endpoint can migrate."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Collect the packets and messages of all hosts of a capture until the client reads them."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 import time

@@ -1,7 +1,5 @@
 """Read the facts that tell a fault of this host's own address or firewall from a fault of another member."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

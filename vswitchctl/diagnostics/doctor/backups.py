@@ -1,7 +1,5 @@
 """Check that the daily backup of the database happens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Check that a host which shares its NIC with a bridge will be reachable after the next boot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

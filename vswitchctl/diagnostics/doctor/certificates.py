@@ -1,7 +1,5 @@
 """Check the dates, private key, CA and host name of each TLS certificate."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
@@ -11,6 +9,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.host_facts import CertificateFact, HostFacts
 from vswitchctl.model.views.health import Health
 from vswitchctl.runtime.plurals import counted
+lazy from vswitchctl.pki.authority import address_options
 
 SECONDS_PER_DAY = 86400
 
@@ -60,8 +59,6 @@ def _remedy(certificate: CertificateFact) -> str:
         if is_unreadable:
             return f"run: {command} issue --here"
         return f"to renew the certificate, run: {command} rotate"
-
-    from vswitchctl.pki.authority import address_options  # Defer the slow cryptography import.
 
     issue = f"issue {certificate.host}{address_options(certificate.host, certificate.names)}"
     if certificate.home:

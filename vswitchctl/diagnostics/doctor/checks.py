@@ -1,7 +1,5 @@
 """List the checks of a host's configuration that belong to no feature."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.doctor import (
     addresses,
     backups,

@@ -1,7 +1,5 @@
 """Check that this host still has the address at which its cluster knows it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.faults import Fault

@@ -1,7 +1,5 @@
 """Check the availability, schema version and file size of the configuration database."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -3,8 +3,6 @@
 A user with write access to these files controls the networks of this host.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Run the checks of a host, with or without its daemon, and convert the faults to the results of `doctor`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress

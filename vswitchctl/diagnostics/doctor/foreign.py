@@ -3,8 +3,6 @@
 vswitchctl never changes these objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Read the state of the kernel and the file system for `vswitchctl doctor`."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """Compare the hosts to detect separate databases (split brain), clock skew and releases that are too old."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import median_low

@@ -1,7 +1,5 @@
 """Check the kernel: modules, capabilities, clock, sysctls, and how full its conntrack table is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """Check that libvirt can run the hooks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

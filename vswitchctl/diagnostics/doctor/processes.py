@@ -1,7 +1,5 @@
 """Check the daemon and its listen addresses, the database and switch processes, and their supervisor."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Report missing safeguards that would let a VM or a namespace bypass the OpenFlow rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

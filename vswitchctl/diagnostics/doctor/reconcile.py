@@ -1,7 +1,5 @@
 """Report topologies that do not compile, refused flows and settings, hanging loops and failing tasks."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

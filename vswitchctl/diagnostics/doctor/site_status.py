@@ -6,8 +6,6 @@ The word "part" has two meanings here:
 - `StatusView.parts` and `count_parts` count the components, such as uplinks, that health checks observe.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from typing import Final, NamedTuple

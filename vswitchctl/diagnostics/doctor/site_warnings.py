@@ -1,7 +1,5 @@
 """Select, order and accept the warnings among the results of `doctor`."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

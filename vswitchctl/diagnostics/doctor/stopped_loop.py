@@ -1,7 +1,5 @@
 """Stand in for the reconcile loop while the daemon is stopped or hangs, so that the same checks can run."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing, suppress
 from functools import cached_property
 from typing import Any, Self, cast

@@ -1,7 +1,5 @@
 """Check that Open vSwitch runs, and check its version, datapath, offload, bridges and managers."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Read the state of the Open vSwitch database and ovs-vswitchd for `vswitchctl doctor`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -137,7 +135,7 @@ def _read_conntrack_usage(appctl: Unixctl) -> tuple[int, int] | None:
     try:
         used = int(appctl("dpctl/ct-get-nconns", "netdev@ovs-netdev"))
         maximum = int(appctl("dpctl/ct-get-maxconns", "netdev@ovs-netdev"))
-    except (UserError, ValueError):
+    except UserError, ValueError:
         return None
     return used, maximum
 

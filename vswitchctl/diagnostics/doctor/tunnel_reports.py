@@ -1,7 +1,5 @@
 """List the hosts that report the failure of tunnels between other hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 

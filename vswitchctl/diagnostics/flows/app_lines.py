@@ -1,14 +1,12 @@
 """Find the lines of a user's app that have installed a flow, among the flow-mods that `app run` has noted."""
 
-from __future__ import annotations
-
 import heapq
 import logging
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.would_match import MaskedValue, known_fields
@@ -33,7 +31,6 @@ MAX_DECODED = 4096
 
 Match = frozenset[tuple[str, MaskedValue]]
 Noted = list[NotedFlow]
-T = TypeVar("T")
 
 
 class _Sent(NamedTuple):
@@ -134,13 +131,13 @@ class AppLines:
         """Return when `app run` has started, or None unless it runs the controller of a local bridge."""
         return self.ask(bridge, float, "started")
 
-    def ask_about(self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
+    def ask_about[T](self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
         """Ask a question whose first argument is the datapath ID of the bridge."""
         if bridge not in self._names.bridges:
             return None
         return self.ask(bridge, kind, subject, self._datapath_id(bridge) or 0, *arguments)
 
-    def ask(self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
+    def ask[T](self, bridge: str, kind: type[T], subject: str, *arguments: object) -> T | None:
         """Ask the apps of a bridge, at most once for each question. Return None if they do not answer."""
         spec = self._names.bridges.get(bridge)
         if spec is None:

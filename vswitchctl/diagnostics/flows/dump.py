@@ -1,7 +1,5 @@
 """Let concurrent callers share one flow dump of a bridge."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable
 from concurrent.futures import Future

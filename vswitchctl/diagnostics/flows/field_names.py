@@ -1,7 +1,5 @@
 """Resolve the names that OpenFlow, Ryu and ovs-ofctl have for protocols and match fields."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The parsed headers are passed on to Open vSwitch, so the parser rejects every unknown field.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import product
 
@@ -100,7 +98,7 @@ def _use_protocol_keyword(headers: Headers) -> Headers:
     try:
         ether_type = int(headers["dl_type"], 0)
         ip_protocol = int(headers["nw_proto"], 0)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return headers
     keyword = _KEYWORD_BY_NUMBERS.get((ether_type, ip_protocol))
     if keyword is not None:

@@ -3,8 +3,6 @@
 If some of the packet's fields are unknown, the result includes every flow that the packet could hit.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import reduce

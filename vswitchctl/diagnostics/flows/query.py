@@ -1,7 +1,5 @@
 """Filter, sort and paginate OpenFlow flows, and convert them to API response objects."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Serve queries for the installed flows, the desired flows, or the differences between the two."""
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping

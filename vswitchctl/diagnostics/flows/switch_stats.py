@@ -1,7 +1,5 @@
 """Read the groups, the port counters and the other OpenFlow statistics of this host's bridges."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ An address in the effective topology comes from the file, from our allocator or 
 other is only the guest's claim, so it is shown and traced, but no rule and no forward ever follows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from ipaddress import ip_interface, ip_network
 from typing import Final

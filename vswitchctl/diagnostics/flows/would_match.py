@@ -3,8 +3,6 @@
 Unspecified fields can have any value. `field_names.py` has the names of the fields.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network

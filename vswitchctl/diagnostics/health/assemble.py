@@ -1,7 +1,5 @@
 """Create the health monitor and the fault detectors of a host from the hooks of all features."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Define `Check`, through which every part of the product says what is wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum

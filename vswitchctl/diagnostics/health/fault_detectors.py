@@ -3,8 +3,6 @@
 The daemon runs the detectors periodically, because evidence such as learned MAC addresses expires.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

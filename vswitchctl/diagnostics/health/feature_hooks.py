@@ -1,7 +1,5 @@
 """Define the hooks that a feature implements in its `health.py` to add health checks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """Report the flows that other programs have added to the bridges of vswitchctl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.check import HealthSnapshot

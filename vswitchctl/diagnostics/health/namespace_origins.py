@@ -4,8 +4,6 @@ A namespace that `ip netns add` has made works without any process, but the name
 A later look would mistake a passing `ip netns exec` for the namespace's program.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 docs/design/health.md states the rules. Both `show` and the web UI display the result.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property

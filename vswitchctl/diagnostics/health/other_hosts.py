@@ -1,7 +1,5 @@
 """Build the health report for a host whose daemon has never connected to the database."""
 
-from __future__ import annotations
-
 from vswitchctl import config_file
 from vswitchctl.model.views.health import Health, HealthView, host_cause
 

@@ -1,7 +1,5 @@
 """Count the parts of each kind by their health. The totals include the parts that a fault hides."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, get_args

@@ -1,7 +1,5 @@
 """Group the faults of all hosts by root cause, so that each root cause is reported once."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import cast

@@ -1,7 +1,5 @@
 """Check the health of the vswitchctl daemon and of Open vSwitch on this host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final

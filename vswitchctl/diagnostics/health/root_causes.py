@@ -4,15 +4,11 @@ Use only the data fields of HealthView in this module. `vswitchctl apply` passes
 avoid importing pydantic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.runtime.grouping import group_by
-
-if TYPE_CHECKING:
-    from vswitchctl.model.views.health import HealthView
+lazy from vswitchctl.model.views.health import HealthView
 
 NAMED_DIRECTLY: Final = {
     "next-hop": ("host", "switch", "uplink", "bond"),

@@ -1,7 +1,5 @@
 """Report a network in which a router leaves addresses unresolved, because a scan has used up its requests."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Check that this host can write to its state directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Report the traffic that a topology has only because an earlier release allowed it by default."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.check import HealthSnapshot

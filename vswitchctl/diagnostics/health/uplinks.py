@@ -1,7 +1,5 @@
 """Read the link states of uplinks. The features judge them, each for its own kind of uplink."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Name the VMs that send larger packets than their network carries, where no router can tell them."""
 
-from __future__ import annotations
-
 import errno
 import time
 from collections.abc import Iterable

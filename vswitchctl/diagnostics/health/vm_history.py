@@ -1,7 +1,5 @@
 """Record the start time and the previous DHCP addresses of each VM NIC on this host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import suppress

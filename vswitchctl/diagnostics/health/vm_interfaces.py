@@ -3,8 +3,6 @@
 docs/design/virtual-machines.md explains the probes.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -45,6 +43,7 @@ from vswitchctl.model.views.health import FAULTS, Blockage, Health, libvirt_caus
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.memo import Latest
 from vswitchctl.runtime.time_scale import scaled
+lazy from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
 
 START_TIMEOUT: Final = scaled(5.0)
 """An interface is not reported as faulty for this many seconds after its VM starts, resumes or migrates."""
@@ -159,8 +158,6 @@ class InterfaceObserver:
         addressed = [(part, device) for part, device in plugged if addresses[part.owner]]
         if addressed:
             # Import the probe code only when it is needed, because os-ken's packet library loads slowly.
-            from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
-
             former_addresses = self._history.former_addresses
             targets = [
                 ProbeTarget(device, part.mac, part.tag, addresses[part.owner], former_addresses(part.mac))

@@ -1,7 +1,5 @@
 """Determine the health of a VM interface from its NIC's state and the addresses that the VM uses."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network

@@ -1,7 +1,5 @@
 """Describe the Open vSwitch bridges of this host, including the flows that no topology explains."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Collect the sync status of each topology from the daemons of all its hosts, and merge the results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -142,7 +140,7 @@ def _parse_reply(host: str, reply: Future[Reply]) -> Mapping[str, PartView] | st
         views = [PartView.model_validate_json(line) for line in reply.result().lines()]
     except Unreachable:
         return f"host {host} does not reply; to find the cause, run: vswitchctl show hosts"
-    except (VswitchctlError, ValidationError):
+    except VswitchctlError, ValidationError:
         return (
             f"host {host} does not report its state; to check whether the host has a compatible vswitchctl "
             "version, run: vswitchctl show hosts"

@@ -1,7 +1,5 @@
 """Build the API responses that describe this host, its bridges and its ports."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Choose the interfaces for a trace between two nodes or addresses, if a name or an address fits several."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_interface

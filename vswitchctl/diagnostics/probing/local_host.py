@@ -1,7 +1,5 @@
 """Send the probes whose source is on this host, and watch this host's ports for other probes."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
@@ -24,6 +22,7 @@ from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
+lazy from vswitchctl import frames
 
 MAX_RATE: Final = 50
 """A host sends at most this many probes in a second. Further ones wait for their turn."""
@@ -113,8 +112,6 @@ class LocalProbes:
 
 
 def _exchange(plan: ProbePlan, token: int, watch: Watch, inject: Callable[[bytes], None]) -> PortReport:
-    from vswitchctl import frames
-
     source, ports, next_mac = plan.near, plan.ports, plan.near.next_mac
     sender = frames.Station(bytes.fromhex(source.mac.replace(":", "")), ip_address(source.address).packed)
     if not next_mac:

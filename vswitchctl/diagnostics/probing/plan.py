@@ -1,10 +1,7 @@
 """Decide whether a traced packet may be sent, and describe its two ends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
-from itertools import chain
 from typing import Final
 
 from vswitchctl.cluster.daemons.peers import Peers
@@ -88,7 +85,7 @@ def find_obstacle(traced: Traced) -> str:
         return "the trace does not lead it through Open vSwitch to one receiver"
     if address := _find_claimed_address(traced.request, first):
         return f"its request for a MAC address would take {address} from any machine that has that address"
-    steps = chain.from_iterable(leg.walk.steps for leg in transcript.legs)
+    steps = (*leg.walk.steps for leg in transcript.legs)
     is_recorded = any(f"resubmit(,{AUDIT_KEY.id})" in step.actions for step in steps)
     has_audit = any(interface.audit for interface in transcript.source.topology.endpoints().values())
     if is_recorded or (transcript.loss is not None and has_audit):  # An unknown path may lead anywhere.

@@ -1,7 +1,5 @@
 """Choose the packets that a probe needs, trace each, and have the hosts of its two ends send and watch it."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from functools import partial

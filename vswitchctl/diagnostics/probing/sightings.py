@@ -4,8 +4,6 @@ A probe carries its token as the sequence number of a SYN or as the data of an e
 changes neither. The low 16 bits are also the echo's sequence number, which an ICMP error quotes.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from ipaddress import ip_address

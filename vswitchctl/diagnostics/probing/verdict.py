@@ -1,7 +1,5 @@
 """Say what was observed of a probe, and then every cause that those observations allow."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from vswitchctl.model.views.probe import Outcome, PortReport, ProbePlan, ProbeResult, ProbeSide, Sighting

@@ -1,7 +1,5 @@
 """Watch the devices of one port for the frames of a probe. This needs no flow, and so leaves none."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 import time

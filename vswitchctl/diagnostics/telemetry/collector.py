@@ -1,7 +1,5 @@
 """Collect the switch counters and the daemon's state for each Prometheus scrape."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Callable, Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Compare two reconcile passes to generate events about drift, ports, sessions and VMs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Protocol

@@ -4,8 +4,6 @@ prometheus_client escapes every label of every sample again, which is half the w
 therefore writes only the headers. The samples have the same form in the text format and in OpenMetrics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Check the switches periodically for faults such as loops, and record each fault once as an event."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Hashable, Mapping, Sequence

@@ -3,8 +3,6 @@
 `metric_families.py` declares the names and the help texts of all metrics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, NamedTuple

@@ -3,8 +3,6 @@
 The updates are cheap and thread-safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric, disable_created_metrics

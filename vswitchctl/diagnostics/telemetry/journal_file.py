@@ -4,8 +4,6 @@ Each line of the file is an event as JSON, or a mark that says how far one run o
 ACL log lines are not saved, because a tenant's traffic would then cause writes to the host's disk.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -1,7 +1,5 @@
 """Derive the events about links between bridges that fail, recover, or are held down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.state.resources import DesiredState

@@ -4,8 +4,6 @@ The number of label values is bounded. Labels for topologies, bridges, ports, AC
 only objects that exist or recently did. All other labels take their values from fixed lists.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Read the traffic counters of the switches, cache them for a second, and compute rates."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """Record events of the reconcile loop, OpenFlow sessions and ports in the journal."""
 
-from __future__ import annotations
-
 import logging
 
 from vswitchctl.diagnostics.telemetry.derive_events import OpenDrift, derive_events

@@ -1,7 +1,5 @@
 """Record restarts of supervised processes in the event journal, and report crash loops."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Find the ports, flows and meters that count the traffic of each interface."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 from vswitchctl.diagnostics.flows.names import HostNames

@@ -3,8 +3,6 @@
 docs/design/telemetry.md explains when the counters are read.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterable, Iterator

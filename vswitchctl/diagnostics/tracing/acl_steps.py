@@ -1,7 +1,5 @@
 """Find the steps of a trace in which ACLs allow a packet, or would deny it in audit mode."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

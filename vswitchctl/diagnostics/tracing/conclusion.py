@@ -1,7 +1,5 @@
 """Give the one verdict on a traced conversation. Nothing changes it afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vswitchctl.diagnostics.tracing.controlled.assumptions import SAME_BEHAVIOUR

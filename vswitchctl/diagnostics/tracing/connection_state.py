@@ -4,8 +4,6 @@
 entry of the packet's connection, or from the user's description of the connection.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Find the connection of a traced packet in the output of dpctl/dump-conntrack."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Both `trace` and `verify` use this module. Its methods yield the commands for th
 can run many conversations at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Define the types that say whether a traced packet is delivered or dropped, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Find the destination of a traced packet, and the places at which the packet counts as delivered."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address, ip_address

@@ -1,7 +1,5 @@
 """Resolve the DNS name that a trace has as its destination, through the DNS service of the source."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from vswitchctl.diagnostics.tracing.entry import Sender
@@ -13,6 +11,7 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import LookupRequest, LookupView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.dhcp import service_addresses
+lazy from vswitchctl.drivers.dnsmasq.service_lookup import look_up
 
 
 def as_dns_name(text: str | None) -> str:
@@ -28,8 +27,6 @@ def as_dns_name(text: str | None) -> str:
 
 def look_up_here(loop: LoopHandle, request: LookupRequest) -> LookupView:
     """Ask the DNS service of a network on this host. Raises NotFound, UserError or Unreachable."""
-    from vswitchctl.drivers.dnsmasq.service_lookup import look_up
-
     owner = Owner(request.topology, Section.NETWORKS.id(request.network))
     services = loop.snapshot().last_pass.desired.services
     stored = loop.read_intent().get(request.topology)

@@ -4,8 +4,6 @@
 other hashes, until it has passed every bucket of every group on its way.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
 from itertools import pairwise

@@ -1,11 +1,8 @@
 """Turn a user's request for a trace into a conversation, and find the end that replies to it."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from dataclasses import replace
 from functools import cache, partial
-from typing import TypeVar
 
 from vswitchctl.diagnostics.flows.learned_addresses import LearnedAddresses
 from vswitchctl.diagnostics.flows.packet_fields import Headers, parse_headers
@@ -40,8 +37,6 @@ from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.endpoint_routes import find_route
 
-T = TypeVar("T")
-
 
 class Exchanges:
     """Traces the connections of one sender. `refusal` is the reason why its host does not let them in."""
@@ -69,7 +64,7 @@ class Exchanges:
         remarks = compare_other_targets(transcript, self._hosts, request, headers, connect)
         return replace(transcript, remarks=(*transcript.remarks, *remarks))
 
-    def _run(self, steps: Generator[Command, str, T]) -> T:
+    def _run[T](self, steps: Generator[Command, str, T]) -> T:
         return run_trace(steps, self._appctl)
 
     def _exchange(self, neighbours: Neighbours, request: TraceRequest, headers: Headers) -> Transcript:

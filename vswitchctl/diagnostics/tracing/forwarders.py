@@ -1,7 +1,5 @@
 """End a trace without a verdict where an endpoint receives the packet as its next hop."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.tracing.decision import Decision
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.losses import Losses

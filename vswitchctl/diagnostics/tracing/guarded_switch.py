@@ -4,8 +4,6 @@ The assertion in recirc_alloc_id__ (ofproto-dpif-rid.c) can fail if a packet wit
 recirculated. The flows of vswitchctl never write to the action set.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Sequence

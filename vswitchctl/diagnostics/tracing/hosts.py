@@ -4,14 +4,11 @@ A trace begins on the local host. If the path includes a remote host, the daemon
 bridges and ports, and runs the trace commands on its own Open vSwitch.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from threading import Lock
-from typing import TypeVar
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.flows.app_lines import normal_match
@@ -46,8 +43,6 @@ from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.reconcile.passes import Outcome
 
 API = "/api/v1"
-
-V = TypeVar("V", bound=View)
 
 
 class Hosts:
@@ -323,7 +318,7 @@ class Hosts:
             self._remote_host_by_bridge |= {view.name: host for view in ovs_bridges}
             self.names = self.names.beside(build_host_names(bridges, ports))
 
-    def _request_views(
+    def _request_views[V: View](
         self, host: str, path: str, view: type[V], body: bytes = b"", query: tuple[tuple[str, str], ...] = ()
     ) -> list[V]:
         if self._peers is None:

@@ -1,7 +1,5 @@
 """Choose the host at which a frame enters from a LAN that several hosts share."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Give a traced packet the addresses that its endpoints really have, if the topology declares none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_interface
 

@@ -1,7 +1,5 @@
 """Record the packets of a conversation between two ends, and what becomes of each."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -9,8 +9,6 @@ takes 20 microseconds per flow, or 2 microseconds if a filter excludes the flow.
 caches are always filtered, and dumps use at most 10% of the thread's time.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 import time
@@ -270,7 +268,7 @@ class LiveService:
         key = _IPV6_TUPLE_PORTS.sub(r"\1tp_src=\2,tp_dst=", dropping.flow.key)
         try:
             traced = parse_trace(self._appctl("ofproto/trace", dropping.kind, key))
-        except (UserError, ValueError):
+        except UserError, ValueError:
             # The datapath flow may have expired since the dump, in which case it cannot be traced.
             return None
         return traced if traced.steps else None
@@ -363,7 +361,7 @@ def _bridge_of_zone(names: HostNames, sender: Sender, zone: int) -> str | None:
     end = split_entity(owner.entity).name
     try:
         return find_sender(names, f"{sender.topology.name}/{end}").bridge
-    except (NotFound, UserError):
+    except NotFound, UserError:
         return None
 
 

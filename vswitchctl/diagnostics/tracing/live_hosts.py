@@ -1,7 +1,5 @@
 """Watch the dropped packets of several hosts, and merge them into one stream."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Collection, Iterator, Mapping

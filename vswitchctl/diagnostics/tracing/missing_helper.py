@@ -1,7 +1,5 @@
 """Note in a trace that the flows give a control connection of FTP or TFTP no conntrack helper."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import Walk

@@ -1,7 +1,5 @@
 """Find the endpoint to which NAT sends a traced packet, and the other targets of a port forward."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from ipaddress import IPv4Address
 
@@ -72,7 +70,7 @@ def compare_other_targets(
             other = trace(headers | {f"{protocol}_src": str(port)})
             name = other.to
             other_works = other.loss is None
-        except (UserError, HostDown):  # The target is not connected, or its host is down.
+        except UserError, HostDown:  # The target is not connected, or its host is down.
             name = address
             other_works = False
         if other_works != works:

@@ -1,7 +1,5 @@
 """Follow the ARP or neighbour discovery without which an endpoint cannot send its packet."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from dataclasses import dataclass, field, replace
 from ipaddress import IPv6Address
@@ -87,12 +85,12 @@ class Neighbours:
             resolution.legs = [replace(leg, conditions=(condition,)) for leg in resolution.legs]
         return resolution
 
-    def ask(self, resolution: Resolution) -> Generator[Command, str, None]:
+    def ask(self, resolution: Resolution) -> Generator[Command, str]:
         """Follow the question and its answer, which may also come from an app or a flow."""
         asker = resolution.asker
         try:
             question = yield from self._send_question(resolution)
-        except (UserError, Unreachable):
+        except UserError, Unreachable:
             if asker.bridge in self._carrier.names.controlled:
                 raise
             return  # The owner is not connected or its host is down, which the packet itself will show.

@@ -3,8 +3,6 @@
 That is so for protocols such as ESP, and for SCTP on a datapath that has the limit `SCTP_PORTS`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

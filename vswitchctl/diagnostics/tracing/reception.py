@@ -1,7 +1,5 @@
 """Decide whether a packet that the flows deliver is also taken by its receiver, or let in by its host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Ask the hosts for faults, such as failed links, so that a trace can report packet loss."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor

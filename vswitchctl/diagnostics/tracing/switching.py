@@ -1,7 +1,5 @@
 """Follow one packet of a trace over all of its equal paths, and decide what becomes of it."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Determine whether a traced packet is delivered, dropped or rejected, and by which flow."""
 
-from __future__ import annotations
-
 from collections.abc import Set
 from dataclasses import replace
 

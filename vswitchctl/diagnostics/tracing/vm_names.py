@@ -1,7 +1,5 @@
 """Look up a VM for a trace by a name of the form 'NETWORK/DOMAIN' (DOMAIN as in libvirt)."""
 
-from __future__ import annotations
-
 from vswitchctl.errors import NotFound
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored

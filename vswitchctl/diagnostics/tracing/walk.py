@@ -1,7 +1,5 @@
 """Record the path that a traced packet takes through the flows."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Describe the path of one traced packet, with its flows, stages and equal paths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cached_property
 from itertools import groupby

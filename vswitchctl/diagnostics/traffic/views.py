@@ -3,8 +3,6 @@
 Neither source needs additional flows or rules with `log`. A host does no work until a client sends a request.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

@@ -1,11 +1,8 @@
 """Run many packet traces concurrently, and send their commands to the switches in batches."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.errors import UserError
@@ -21,9 +18,8 @@ Near the limit, the oldest traces can thus finish, whereas a full batch would le
 
 _BRIDGE_HEADING = re.compile(r'bridge\("[^"]+"\)')
 
-R = TypeVar("R")
 
-TraceGenerator = Generator[Command, str, R]
+type TraceGenerator[R] = Generator[Command, str, R]
 """A trace runs as a generator that yields commands, receives their output, and returns a result."""
 
 

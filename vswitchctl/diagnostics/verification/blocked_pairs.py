@@ -1,7 +1,5 @@
 """Record which pairs of endpoints are cut off by each fault, such as a failed link."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vswitchctl.diagnostics.health.root_causes import root_causes, without_consequences

@@ -1,7 +1,5 @@
 """Record which endpoints and links the packets of `verify` have reached, and say what was left out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.diagnostics.flows.names import HostNames

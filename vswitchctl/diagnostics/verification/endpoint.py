@@ -1,7 +1,5 @@
 """Describe one end of the connections that `verify` tests."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.reachability.parties import Party

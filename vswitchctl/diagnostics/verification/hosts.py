@@ -1,7 +1,5 @@
 """Send batches of trace commands to the local switch and to the daemons of remote hosts."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

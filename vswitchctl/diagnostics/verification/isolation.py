@@ -1,7 +1,5 @@
 """Verify tenant isolation: no packet of one tenant reaches another, unless a router connects them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

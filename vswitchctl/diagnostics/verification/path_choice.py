@@ -1,7 +1,5 @@
 """Choose the equal paths over which `verify` traces a packet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from itertools import cycle

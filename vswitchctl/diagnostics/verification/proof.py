@@ -1,7 +1,5 @@
 """Check that the installed flows allow and block the expected traffic, using `ofproto/trace`."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -325,7 +323,7 @@ class _Proof:
         self._total = len(checks)
         yield self.progress()
         single_paths = vary_single_paths(self.names.bridges)
-        yield from self._run_round(map(self._trace_one_path, checks, single_paths))
+        yield from self._run_round(map(self._trace_one_path, checks, single_paths, strict=False))
         self._total += len(self._branching)
         ended_before = self._batches.ended
         yield from self._run_round(map(self._trace_all_paths, self._branching))
@@ -569,7 +567,7 @@ class _Proof:
         """
         try:
             return (yield from trace)
-        except (HostUnavailable, TraceCutOff):
+        except HostUnavailable, TraceCutOff:
             self._incomplete_count += questions
             self.isolation.lose(source)
             raise

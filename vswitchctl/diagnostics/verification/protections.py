@@ -1,7 +1,5 @@
 """Check a topology's safeguards outside OpenFlow, such as packet filters, on all hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Set
 from typing import NamedTuple
 

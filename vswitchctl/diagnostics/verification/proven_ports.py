@@ -4,8 +4,6 @@ The megaflow of a trace has every bit on which its result depends, because the d
 match (xlate_actions in ofproto/ofproto-dpif-xlate.c).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 

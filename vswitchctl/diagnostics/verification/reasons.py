@@ -1,15 +1,11 @@
 """Say in keywords and in sentences why `verify` expects a packet to arrive or not."""
 
-from __future__ import annotations
-
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from vswitchctl.model.entity_id import Section, split_entity
-
-if TYPE_CHECKING:
-    from vswitchctl.diagnostics.verification.endpoint import Endpoint
-    from vswitchctl.reachability.filters import Entry
+lazy from vswitchctl.diagnostics.verification.endpoint import Endpoint
+lazy from vswitchctl.reachability.filters import Entry
 
 
 class Why(StrEnum):

@@ -1,7 +1,5 @@
 """Choose the packets that a verification traces: all packets, or a sample if there are too many."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Leave undecided what depends on a user's controller, or on an address that the file lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The test packets come from the topology. A flow that matches other packets, such
 two tenants without changing any trace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 

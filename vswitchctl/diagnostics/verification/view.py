@@ -1,7 +1,5 @@
 """Build the API responses that show which endpoints can reach each other."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Entries are grouped by binary format. Each group is then split into one list per
 source ports.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from socket import AF_INET, AF_INET6, inet_pton

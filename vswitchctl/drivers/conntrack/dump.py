@@ -1,7 +1,5 @@
 """Dump the conntrack entries of some zones (ovs-appctl dpctl/dump-conntrack)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 
 from vswitchctl.errors import Unreachable

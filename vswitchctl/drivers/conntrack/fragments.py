@@ -3,8 +3,6 @@
 See ipf-set-min-frag in ovs-vswitchd(8).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

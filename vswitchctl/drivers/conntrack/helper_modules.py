@@ -4,8 +4,6 @@ The kernel datapath drops a packet if it cannot load the helper that the packet 
 in Linux's net/openvswitch/conntrack.c).
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.drivers.kernel_modules import has_module

@@ -5,8 +5,6 @@ migrating VM may have 10,000 connections. Connections of one `Shape` have messag
 share a template. Each `slot` in it is filled from the column of that name, which has a value per connection.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -4,8 +4,6 @@ A full table has hundreds of thousands of entries, so this module decodes only t
 The functions raise ApplyError if the kernel does not reply, and OSError if it has no conntrack.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Collection, Iterator

@@ -11,8 +11,6 @@ NAT entries need no placeholder, because NAT works even with wrong sequence numb
 lib/conntrack.c).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from struct import pack

@@ -4,11 +4,8 @@ All entries are copied while the VM still runs. Once the VM is paused, only the 
 diff of two conntrack dumps is enough to find the changes, because the dumps omit counters and timeouts.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
 from typing import Literal, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
@@ -67,7 +64,7 @@ class TransferredConnections(NamedTuple):
 
     connections: tuple[Connection, ...] = ()
     ended: tuple[Connection, ...] = ()
-    left: Mapping[str, int] = MappingProxyType({})
+    left: Mapping[str, int] = frozendict()
 
 
 def select_transferable(lines: Iterable[str], gone: Iterable[str] = ()) -> TransferredConnections:

@@ -1,7 +1,5 @@
 """Read and set the connection limits of conntrack zones with the commands of ovs-dpctl(8)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
@@ -108,5 +106,5 @@ def _zone_list(zones: list[int]) -> str:
 def _read_kernel_number(name: str) -> int:
     try:
         return int((_KERNEL_SETTINGS / name).read_text())
-    except (OSError, ValueError):  # The module nf_conntrack is not loaded.
+    except OSError, ValueError:  # The module nf_conntrack is not loaded.
         return 0

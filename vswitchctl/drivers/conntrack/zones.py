@@ -3,21 +3,16 @@
 Live migration uses this module to copy a VM's connections to the destination host.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from vswitchctl.drivers.conntrack.bulk_packing import can_write
 from vswitchctl.drivers.conntrack.kernel import put
 from vswitchctl.drivers.conntrack.packets import build_packets
 from vswitchctl.drivers.conntrack.select import is_open
 from vswitchctl.model.state.conntrack import ENDED, Connection
-
-if TYPE_CHECKING:
-    from vswitchctl.drivers.openflow import OpenFlowDriver
-    from vswitchctl.drivers.unixctl import Unixctl
+lazy from vswitchctl.drivers.openflow import OpenFlowDriver
+lazy from vswitchctl.drivers.unixctl import Unixctl
 
 
 class Conntrack:

@@ -1,7 +1,5 @@
 """Configure how other hosts access vswitchctl's database: TLS, and the tables that they may write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ The rules look at the text of a transaction. The access control of ovsdb-server 
 relay checks the rows that match in its own copy, and the member then applies the transaction to other rows.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Keep dnsmasq able to reach its clients after their IP addresses have changed."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from pathlib import Path

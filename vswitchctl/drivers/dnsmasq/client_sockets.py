@@ -4,8 +4,6 @@ The namespace's packet filter drops all DHCPv6 messages. A packet socket still r
 frames before the filter does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import Counter

@@ -9,8 +9,6 @@ combines the client's reserved addresses with dnsmasq's lifetimes and options.
 Malformed messages raise struct.error.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Iterator, Sequence
 from ipaddress import IPv6Address

@@ -4,8 +4,6 @@ The proxy rewrites the messages (see `dhcp6_messages.py`). Neither the proxy nor
 lease, so a client does not notice a restart or a migration.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

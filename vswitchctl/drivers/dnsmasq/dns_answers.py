@@ -1,7 +1,5 @@
 """Read the addresses and aliases of one name from a DNS reply."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 
@@ -26,7 +24,7 @@ def read_answers(name: str, reply: bytes) -> Iterator[tuple[str, int]]:
     """
     try:
         message = dns.message.from_wire(reply)
-    except (dns.exception.DNSException, ValueError):
+    except dns.exception.DNSException, ValueError:
         return
     owner = dns.name.from_text(name)
     for _ in range(MAX_CHAIN):

@@ -1,7 +1,5 @@
 """Decides which DNS messages the relay forwards, and at what rate. The format is in RFC 1035 section 4.1."""
 
-from __future__ import annotations
-
 import logging
 import re
 import struct

@@ -3,8 +3,6 @@
 The keeper looks at every reply, and dnspython would be too slow and too large for that.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final, NamedTuple
 

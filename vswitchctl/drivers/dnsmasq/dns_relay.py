@@ -4,15 +4,13 @@ A resolver sees the host's address as the source, and may allow updates or zone 
 The relay therefore forwards only ordinary queries (`dns_queries.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 from vswitchctl.drivers.dnsmasq.dns_queries import (
     CACHED_COST,
@@ -39,9 +37,7 @@ from vswitchctl.drivers.dnsmasq.private_names import PrivateNames, is_on_this_ho
 from vswitchctl.drivers.dnsmasq.reply_cache import ReplyCache
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 from vswitchctl.drivers.socket_buffers import set_buffer
-
-if TYPE_CHECKING:
-    from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
+lazy from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
 
 FindLearner = Callable[[], "NameLearner | None"]
 
@@ -227,7 +223,7 @@ class Relay(asyncio.DatagramProtocol):
                     reply = await self._answer(request, self._tcp)
                     write_message(writer, reply)
                     await asyncio.wait_for(writer.drain(), TCP_TIMEOUT)
-            except (OSError, EOFError):  # Stop if dnsmasq disconnects or the connection times out.
+            except OSError, EOFError:  # Stop if dnsmasq disconnects or the connection times out.
                 return
 
 

@@ -4,8 +4,6 @@ The resolvers are always tried in the configured order, because often only the f
 names.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence

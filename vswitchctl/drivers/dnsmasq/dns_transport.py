@@ -1,7 +1,5 @@
 """Send a DNS query to a resolver over UDP or TCP."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from typing import Any, Final
@@ -47,7 +45,7 @@ async def ask_by_tcp(query: bytes, address: str) -> bytes | None:
         with closing(writer):
             write_message(writer, query)
             reply = await read_message(reader)
-    except (OSError, EOFError):
+    except OSError, EOFError:
         return None
     return reply if is_reply_to(query, reply) else None
 

@@ -1,7 +1,5 @@
 """Start, update and stop the dnsmasq processes that provide DHCP and DNS on this host."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

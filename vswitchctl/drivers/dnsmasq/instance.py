@@ -4,8 +4,6 @@ dnsmasq runs as an unprivileged user and cannot read the daemon's private direct
 has its own configuration directory, which outlives the daemon.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import grp
@@ -345,7 +343,7 @@ class Instance:
         """Check whether the running dnsmasq knows the file `SERVERS`, which release 0.10.0 did not pass."""
         try:
             return self._servers_option in Path(f"/proc/{self.pid}/cmdline").read_text().split("\0")
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
 
     def _has_new_device(self) -> bool:

@@ -5,8 +5,6 @@ also relays dnsmasq's queries to the upstream DNS servers, because dnsmasq's nam
 host's network, and learns the addresses for DNS rules from the replies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

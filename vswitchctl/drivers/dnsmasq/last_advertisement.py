@@ -1,11 +1,10 @@
 """Withdraw the IPv6 default route that a dnsmasq has advertised, which dnsmasq does not do when it stops."""
 
-from __future__ import annotations
-
 import socket
 
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.model.ip_numbers import eui64
+lazy from vswitchctl import frames
 
 
 def send_last_advertisement(namespace: str, device: str) -> None:
@@ -13,7 +12,6 @@ def send_last_advertisement(namespace: str, device: str) -> None:
 
     The frame bypasses the IP stack, because the device may have lost its IPv6 addresses already.
     """
-    from vswitchctl import frames  # os-ken is slow to import.
 
     def send() -> None:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as raw:

@@ -4,8 +4,6 @@ DHCP is not tested, because a DHCP request would change the leases. Testing DNS 
 serves both protocols (dnsmasq 2.90, src/dnsmasq.c, main).
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import struct

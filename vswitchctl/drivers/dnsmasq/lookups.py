@@ -4,8 +4,6 @@ The *keeper* is the process that runs the DNS relays. A *pattern* is a name or a
 lists, and its *share* holds the answers that match it.
 """
 
-from __future__ import annotations
-
 import os
 import time
 import uuid

@@ -1,7 +1,5 @@
 """Keep the learned addresses of a network in table dns_learned of one bridge."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Iterable, Mapping

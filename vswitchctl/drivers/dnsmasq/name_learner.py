@@ -1,13 +1,11 @@
 """Learn the addresses of one network's DNS names from the replies that the relay passes on."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from vswitchctl.drivers.dnsmasq.dns_answers import read_answers
 from vswitchctl.drivers.dnsmasq.instance import Instance
@@ -15,9 +13,7 @@ from vswitchctl.drivers.dnsmasq.lookups import UNLISTED, Journal, Key, Lookups
 from vswitchctl.errors import VswitchctlError
 from vswitchctl.model.state.dns_rules import GRACE_PERIOD, MAX_TTL, ClosedAddresses, Lookup, NameRules
 from vswitchctl.runtime.time_scale import scaled
-
-if TYPE_CHECKING:
-    from vswitchctl.drivers.dnsmasq.name_flows import Expiries, NameFlows
+lazy from vswitchctl.drivers.dnsmasq.name_flows import Expiries, NameFlows
 
 FindFlows = Callable[[str, str, int], "NameFlows"]
 """Returns the flows for a bridge, a network and the network's tag."""

@@ -1,19 +1,14 @@
 """Give each network with DNS rules a learner in the keeper, with one OpenFlow session for each bridge."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from importlib import import_module
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from vswitchctl.drivers.dnsmasq.instance import NAME_RULES, Instance, RelayInput, list_instances
-
-if TYPE_CHECKING:
-    from vswitchctl.drivers.dnsmasq.name_flows import NameFlows
-    from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
-    from vswitchctl.drivers.openflow.driver import OpenFlowDriver
+lazy from vswitchctl.drivers.dnsmasq.name_flows import NameFlows
+lazy from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
+lazy from vswitchctl.drivers.openflow.driver import OpenFlowDriver
 
 
 class NameLearners:
@@ -67,21 +62,15 @@ class NameLearners:
             self._start_openflow().connect(bridges)
 
     def _start(self, found: RelayInput) -> NameLearner:
-        from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
-
         learner = NameLearner(self._directory, found.network, self._find_flows, found.rules)
         self._by_network[found.network] = learner
         return learner
 
     def _find_flows(self, bridge: str, network: str, tag: int) -> NameFlows:
-        from vswitchctl.drivers.dnsmasq.name_flows import NameFlows
-
         return NameFlows(self._start_openflow(), bridge, network, tag)
 
     def _start_openflow(self) -> OpenFlowDriver:
         """Return the driver. An audit needs no flows, so only the first DNS rule starts it."""
-        from vswitchctl.drivers.openflow.driver import OpenFlowDriver
-
         if self._openflow is None:
             loop = asyncio.get_running_loop()
 

@@ -1,10 +1,7 @@
 """Sends netlink requests inside the namespace of a DHCP and DNS service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
-from typing import TypeVar
 
 from pyroute2 import IPRoute
 
@@ -15,10 +12,8 @@ from vswitchctl.drivers.netlink.pyroute2_calls import (
 from vswitchctl.drivers.netns import NETNS_DIR, run_in_namespace
 from vswitchctl.errors import VswitchctlError
 
-Result = TypeVar("Result")
 
-
-def with_iproute_in(namespace: str, action: Callable[[IPRoute], Result]) -> Result:
+def with_iproute_in[Result](namespace: str, action: Callable[[IPRoute], Result]) -> Result:
     """Call `action` with a pyroute2 IPRoute socket inside a network namespace.
 
     The call runs in a separate thread. Raises OSError.
@@ -27,7 +22,7 @@ def with_iproute_in(namespace: str, action: Callable[[IPRoute], Result]) -> Resu
     return run_in_namespace(namespace, lambda: call_iproute(action))
 
 
-def with_channel_in(namespace: str, action: Callable[[Channel], Result]) -> Result:
+def with_channel_in[Result](namespace: str, action: Callable[[Channel], Result]) -> Result:
     """Call `action` with a netlink socket inside a network namespace.
 
     The call runs in a separate thread. Raises OSError.

@@ -5,8 +5,6 @@ enough: IPv6 forwarding must stay on (see `instance.py`), and a new namespace in
 the host.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextlib import closing

@@ -4,8 +4,6 @@ systemd-resolved and dnsmasq answer the relay as they answer the host's own prog
 and they reach the DNS service of each network in which the host has a port.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 from contextlib import suppress

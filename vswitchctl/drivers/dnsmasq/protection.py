@@ -1,7 +1,5 @@
 """Installs and repairs the packet filter and blackhole rules that protect a DHCP and DNS service."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Cache the replies of a network with DNS rules in the relay, which must see every answer."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

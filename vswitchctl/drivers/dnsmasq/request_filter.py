@@ -7,8 +7,6 @@ read DHCP payloads.
 The filter also drops all DHCPv6 requests, which `dhcp6_proxy.py` handles instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reads the DHCP reservations from the generated configuration files of dnsmasq."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address, IPv6Network
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Look up a name at the DNS service of a network, as one of its endpoints would."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 

@@ -4,8 +4,6 @@ dnsmasq sends only a broadcast NAK (RFC 2131 section 4.1), which systemd-network
 Without the unicast NAK, the client would keep the outdated address until it rebinds.
 """
 
-from __future__ import annotations
-
 import fcntl
 import logging
 import socket

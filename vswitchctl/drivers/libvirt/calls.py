@@ -1,7 +1,5 @@
 """Read the IP addresses of a libvirt domain, and attach and detach the domain's NICs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence, Set
 from contextlib import contextmanager
 from typing import Any, Final, Literal

@@ -4,8 +4,6 @@ Background threads update the cache, so that readers never wait for libvirt. A l
 libvirtd hangs or, since libvirt 11.0, if the domain is busy with a job.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

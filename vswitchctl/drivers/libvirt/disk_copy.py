@@ -4,8 +4,6 @@ libvirt creates a missing disk image in the storage pool of its directory, and o
 without a warning (qemuMigrationDstPrecreateStorage in src/qemu/qemu_migration.c).
 """
 
-from __future__ import annotations
-
 import logging
 import time
 import xml.etree.ElementTree as ET

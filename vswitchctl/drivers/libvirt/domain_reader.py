@@ -1,19 +1,15 @@
 """Read domains and networks from libvirt, and convert them to vswitchctl's model classes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final, Literal, NamedTuple, TypeVar
+from typing import Any, Final, Literal, NamedTuple
 
 import libvirt
 
 from vswitchctl.drivers.libvirt import xml
 from vswitchctl.model.state.domains import Domain, LibvirtNetwork
 from vswitchctl.model.state.joined_nics import is_ours
-
-T = TypeVar("T")
 
 STATES: Final = {
     libvirt.VIR_DOMAIN_NOSTATE: "no state",
@@ -47,7 +43,7 @@ In post-copy, the VM already runs on the destination host, unless the migration 
 _NOT_FOUND_ERRORS: Final = frozenset({libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_NO_NETWORK})
 
 
-def call_if_exists(call: Callable[[], T]) -> T | None:
+def call_if_exists[T](call: Callable[[], T]) -> T | None:
     """Return the result of a libvirt call, or None if the domain or network no longer exists."""
     try:
         return call()

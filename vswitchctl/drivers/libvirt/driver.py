@@ -1,7 +1,5 @@
 """The libvirt driver, which serves domains and networks from a cache so that reads never block."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """Run libvirt's event loop in one thread, which serves all connections of the process."""
 
-from __future__ import annotations
-
 import logging
 import threading
 

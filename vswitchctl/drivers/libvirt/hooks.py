@@ -3,8 +3,6 @@
 The hooks keep VM traffic away from the host's IP stack while the daemon is not running.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress
@@ -69,5 +67,5 @@ def _is_denied_by_selinux() -> bool:
         is_enforcing = (SELINUX_FS / "enforce").read_text().startswith("1")
         # The file has the current and the pending value (sel_read_bool in security/selinux/selinuxfs.c).
         return is_enforcing and (SELINUX_FS / "booleans" / SELINUX_BOOLEAN).read_text().startswith("0")
-    except (FileNotFoundError, PermissionError):  # A confined user may not read the booleans.
+    except FileNotFoundError, PermissionError:  # A confined user may not read the booleans.
         return False

@@ -7,8 +7,6 @@ libvirt reads the file for each lease query, and deletes it with the network (se
 in libvirt 9.0 and 11.3).
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Detect from libvirt's listening ports whether migrations to this host can use TLS or TCP."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Check quickly whether libvirtd responds. Keepalives would take 20 seconds to detect a hang."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from concurrent.futures import Future, wait

@@ -3,8 +3,6 @@
 libvirt's offline migration copies only the domain's XML (see `migrate --offline` in virsh(1)).
 """
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple, get_args

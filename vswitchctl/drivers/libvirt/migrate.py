@@ -5,8 +5,6 @@ itself. libvirt's "undefine source" flag would delete the files (qemuDomainRemov
 src/qemu/qemu_domain.c).
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import closing, suppress
 from typing import Any

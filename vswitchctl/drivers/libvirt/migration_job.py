@@ -1,7 +1,5 @@
 """Run one libvirt migration job in a thread, report its progress, and explain its failure."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -3,8 +3,6 @@
 libvirt waits more than two minutes for a port that drops packets, and cannot be interrupted meanwhile.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final, NamedTuple

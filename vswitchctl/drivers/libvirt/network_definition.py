@@ -1,7 +1,5 @@
 """Read and change the DHCP settings of an adopted libvirt network. See libvirt's "Network XML format"."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager

@@ -5,8 +5,6 @@ With modular daemons, virtqemud opens one connection to virtnetworkd for each cl
 calls fail and its network events stop, although its own connection stays alive.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable

@@ -7,8 +7,6 @@ libvirt starts no dnsmasq for it.
 libvirt's "Network XML format" describes the XML elements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

@@ -1,18 +1,14 @@
 """Run libvirt calls in a thread pool, and return partial results if some calls take too long."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from vswitchctl.runtime.time_scale import scaled
-
-T = TypeVar("T")
 
 MAX_READERS: Final = 4
 """The maximum number of concurrent libvirt calls in the pool.
@@ -36,7 +32,7 @@ The limit keeps one thread free for responsive domains, even if several QEMU pro
 
 
 @dataclass(frozen=True, slots=True)
-class _Job(Generic[T]):
+class _Job[T]:
     """One read. `is_known_slow` is true if the previous read of the same key was slow."""
 
     key: str
@@ -44,7 +40,7 @@ class _Job(Generic[T]):
     is_known_slow: bool
 
 
-class ReaderPool(Generic[T]):
+class ReaderPool[T]:
     """A thread pool that reads libvirt objects, such as domains, in parallel.
 
     Only the method `close` is thread-safe. The workers are daemon threads, so they cannot keep the process

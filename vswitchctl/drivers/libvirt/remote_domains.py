@@ -1,7 +1,5 @@
 """Ask the libvirt daemon of another host which VMs it no longer runs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import closing, suppress
 from typing import Any, Final

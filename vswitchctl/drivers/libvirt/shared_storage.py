@@ -1,7 +1,5 @@
 """Detect whether a path is on shared storage (NFS, Ceph, ...)."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

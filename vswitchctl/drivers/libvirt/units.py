@@ -1,7 +1,5 @@
 """Name the systemd services of libvirt on this host: libvirtd, or the modular daemons."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -4,8 +4,6 @@ The XML is untrusted. The parsers for interfaces and networks report invalid con
 of raising an error.
 """
 
-from __future__ import annotations
-
 import re
 import xml.etree.ElementTree as ET
 from collections.abc import Iterator

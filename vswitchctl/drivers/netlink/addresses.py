@@ -1,7 +1,5 @@
 """Set the IP addresses of a device by adding the missing addresses and deleting the stale addresses."""
 
-from __future__ import annotations
-
 import errno
 
 from vswitchctl.drivers.netlink import message

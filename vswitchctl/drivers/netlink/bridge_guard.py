@@ -6,8 +6,6 @@ each other through the Linux bridge. The table therefore drops all frames betwee
 bridges, even while the daemon is stopped.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Any, Final
 

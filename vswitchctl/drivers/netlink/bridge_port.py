@@ -1,7 +1,5 @@
 """Encode the isolation and VLAN settings of Linux bridge ports (linux/if_link.h, linux/if_bridge.h)."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Send batches of netlink requests to one network namespace, and receive its replies and events."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ The instructions are described in Documentation/networking/filter.rst of Linux. 
 does not need CAP_BPF, which the systemd unit does not grant.
 """
 
-from __future__ import annotations
-
 import ctypes
 import socket
 import struct

@@ -4,8 +4,6 @@ A device is in use if it has addresses, a default route, a master such as a brid
 such as VLANs. The result is never cached, because it is needed just before the device becomes a bridge port.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Find the routes of another program that a node's routes outrank or collide with."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Read and change network devices through rtnetlink, with a cache that kernel events invalidate."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

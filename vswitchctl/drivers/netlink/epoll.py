@@ -1,7 +1,5 @@
 """Wait with epoll for events on many file descriptors, including changes of the mount table."""
 
-from __future__ import annotations
-
 import os
 import select
 from typing import Protocol

@@ -4,8 +4,6 @@ Such a namespace gets no ownership tag. The driver follows it until its node lea
 it again by the veth devices in the root namespace.
 """
 
-from __future__ import annotations
-
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces

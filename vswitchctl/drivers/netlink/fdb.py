@@ -1,7 +1,5 @@
 """Read the forwarding databases (FDB) of Linux bridges, and encode requests for their static entries."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections import defaultdict

@@ -8,8 +8,6 @@ pyroute2 decodes and encodes the addresses. The attributes of a route are copied
 drops the values of attributes that it does not know, such as the metric `fastopen_no_cookie`.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

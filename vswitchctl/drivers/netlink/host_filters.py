@@ -1,7 +1,5 @@
 """Add, repair and delete the ingress filters that protect the host's IP stack, and report their state."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

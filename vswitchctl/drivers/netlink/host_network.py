@@ -1,7 +1,5 @@
 """Read the host's network devices, IPv4 routes and neighbours without root privileges."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing

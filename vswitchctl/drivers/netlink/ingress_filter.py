@@ -12,8 +12,6 @@ pyroute2 is not used, because it cannot encode classic BPF. The script vswitchct
 copy of the BPF programs for bridges and their ports.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Mapping

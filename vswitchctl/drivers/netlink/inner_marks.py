@@ -4,8 +4,6 @@ A tag counts if the root namespace confirms it. In a namespace that vswitchctl h
 it can concern only that namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

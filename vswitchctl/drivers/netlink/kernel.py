@@ -3,8 +3,6 @@
 The functions raise OSError on failure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

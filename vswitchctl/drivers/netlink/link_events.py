@@ -1,7 +1,5 @@
 """Decide which netlink events about devices, addresses and routes invalidate the driver's cache."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import time

@@ -1,7 +1,5 @@
 """Read the link state of devices that other programs have created, bring them up, and set their MTU."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket

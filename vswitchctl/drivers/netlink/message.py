@@ -5,8 +5,6 @@ microseconds to encode the request for one veth pair, which would slow down the 
 namespaces.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The netlink driver's cache of what each network namespace contains, and its sockets to the namespaces."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count

@@ -4,8 +4,6 @@ The decision is based on where a device is attached now, and needs no history. I
 after an upgrade of vswitchctl, or while a device moves between bridges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final, NamedTuple
 

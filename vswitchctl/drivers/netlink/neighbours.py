@@ -1,7 +1,5 @@
 """Read and remove entries of the neighbour cache, which holds the results of ARP and of IPv6's ND."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

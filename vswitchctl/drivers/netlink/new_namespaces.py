@@ -7,8 +7,6 @@ The namespaces do not leak if the daemon crashes. They are held only by file des
 deletes them when the process exits.
 """
 
-from __future__ import annotations
-
 import os
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -3,8 +3,6 @@
 pyroute2's class NFTables is not used, because it reports no errors for a transaction with several commands.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing, suppress
 from typing import Any, Final

@@ -4,8 +4,6 @@ The program nft cannot use another process's socket, so the rules that it has co
 kernel and sent back. The functions may raise ApplyError and OSError.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping

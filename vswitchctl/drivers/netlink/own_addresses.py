@@ -5,8 +5,6 @@ on. It also takes routes from router advertisements. Without this filter, an ACL
 therefore open it on every address of the host, and on every machine that the host can reach.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_interface

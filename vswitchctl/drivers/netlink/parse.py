@@ -4,8 +4,6 @@ pyroute2 is too slow for this task. It needs 590 microseconds to decode one devi
 devices.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

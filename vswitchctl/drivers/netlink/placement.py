@@ -1,7 +1,5 @@
 """Decide which existing devices can be reused for the desired Linux bridges and veth pairs."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,11 +5,9 @@ sends through a `Channel`. Use a `Channel` to batch requests, to reach another n
 interrupted dumps.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink import NLA_F_NESTED, NLM_F_ACK, NLM_F_REQUEST, nlmsg
@@ -18,10 +16,8 @@ from vswitchctl.drivers.netlink.message import HEADER
 from vswitchctl.drivers.netlink.parse import kernel_error
 from vswitchctl.drivers.netns import run_in_thread
 
-Result = TypeVar("Result")
 
-
-def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
+def call_iproute[Result](action: Callable[[IPRoute], Result]) -> Result:
     """Call `action` with a pyroute2 IPRoute socket in the current network namespace.
 
     The action runs in a new thread, because IPRoute fails inside a running event loop. The action must read
@@ -33,7 +29,7 @@ def call_iproute(action: Callable[[IPRoute], Result]) -> Result:
     return call_socket(lambda: IPRoute(ext_ack=True), action)
 
 
-def call_socket(open_socket: Callable[[], Any], action: Callable[[Any], Result]) -> Result:
+def call_socket[Result](open_socket: Callable[[], Any], action: Callable[[Any], Result]) -> Result:
     """Do the same as `call_iproute` with any socket of pyroute2."""
 
     def run() -> Result:

@@ -1,7 +1,5 @@
 """Read the egress qdiscs (tc(8), rtnetlink(7)) and the link speeds (sysfs) of devices."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
@@ -43,7 +41,7 @@ def link_speeds(names: Collection[str]) -> dict[str, int]:
     for name in names:
         try:
             megabits = int((DEVICES / name / "speed").read_text())
-        except (OSError, ValueError):  # Skip a device that is missing or down.
+        except OSError, ValueError:  # Skip a device that is missing or down.
             continue
         if megabits > 0:
             speeds[name] = megabits * 10**6

@@ -1,7 +1,5 @@
 """Read links, addresses and routes of each namespace, and assemble the observed state of the host."""
 
-from __future__ import annotations
-
 import errno
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Devices are deleted first, in bulk. An object is skipped if it is no longer tagged as managed by vswitchctl.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from vswitchctl.drivers.netlink import host_addresses, kernel, tap_plugging, underlays

@@ -1,7 +1,5 @@
 """Send netlink requests in batches, record which changes fail, and delete devices in bulk."""
 
-from __future__ import annotations
-
 import errno
 import secrets
 from collections import defaultdict

@@ -15,8 +15,6 @@ The handle of the root is the ownership mark. The structures come from linux/pkt
 used, because it encodes neither classic BPF nor the 64-bit attributes of tbf and netem.
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 import sys

@@ -4,8 +4,6 @@ These are BFD between bridges, the ARP and neighbour discovery that probe next h
 port forwards. An emulated link sends them at once, so that its declared values do not count as a failure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address
 from socket import IPPROTO_TCP

@@ -5,8 +5,6 @@ alias. vswitchctl clears the alias after moving the device back. Only libvirt cr
 devices.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Sequence

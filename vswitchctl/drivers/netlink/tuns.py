@@ -5,8 +5,6 @@ these steps leaves the device untagged. An untagged TUN device is therefore reus
 name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -8,8 +8,6 @@ datapath, the address is therefore added to the bridge's interface too. The inte
 stays down and has no routes in any table (see `drivers/tunnel_routes.py`).
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

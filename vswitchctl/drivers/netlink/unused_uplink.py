@@ -5,8 +5,6 @@ receive their frames behind the filter. It therefore passes what gives the host 
 NIC counts as used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Give the devices of veth pairs the queueing disciplines of their links."""
 
-from __future__ import annotations
-
 import errno
 from functools import cached_property
 from typing import Final

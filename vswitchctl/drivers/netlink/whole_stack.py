@@ -1,7 +1,5 @@
 """Read all devices, addresses and routes of the thread's network namespace, including the foreign ones."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import sys

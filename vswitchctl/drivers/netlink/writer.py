@@ -6,8 +6,6 @@ objects recognizable after a crash:
 - A new device stays in a reserved interface group until it has been tagged.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections import defaultdict

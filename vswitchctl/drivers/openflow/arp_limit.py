@@ -1,7 +1,5 @@
 """Limit the ARP and ND requests that routers flood, so that a VM which scans a subnet cannot flood a LAN."""
 
-from __future__ import annotations
-
 from collections import Counter, OrderedDict
 
 from vswitchctl.pipeline.ip import version_of

@@ -1,7 +1,5 @@
 """Match the replies of an OpenFlow session to its requests, and dispatch asynchronous messages."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

@@ -1,7 +1,5 @@
 """Delete single conntrack entries with the message NXT_CT_FLUSH of Open vSwitch 3.1 (nicira-ext.h)."""
 
-from __future__ import annotations
-
 from socket import AF_INET6, inet_pton
 from struct import pack
 

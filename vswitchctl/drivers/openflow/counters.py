@@ -3,8 +3,6 @@
 Data from a switch is untrusted, so the parsers check every length before they use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from struct import Struct
 from typing import NamedTuple

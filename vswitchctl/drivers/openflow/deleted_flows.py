@@ -1,7 +1,5 @@
 """Store the counters of deleted flows, so that the hit counts of ACL rules never decrease."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Iterable

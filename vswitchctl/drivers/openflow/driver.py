@@ -1,14 +1,11 @@
 """The OpenFlow driver, which manages the flows, meters, counters and packets of bridges."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from struct import Struct
-from typing import TypeVar
 
 from vswitchctl.drivers.conntrack.packets import Packets
 from vswitchctl.drivers.openflow.channel import REPLY_TIMEOUT, Channel, Limits
@@ -72,8 +69,6 @@ SESSION_TIMEOUT = scaled(5.0)
 
 _GROUP_STATS = Struct(">H2xI")
 """The length and the group ID, with which ofp_group_stats begins (OpenFlow 1.4.1 section 7.3.5.10)."""
-
-T = TypeVar("T")
 
 
 class OpenFlowDriver:
@@ -388,7 +383,7 @@ class OpenFlowDriver:
         """Return the groups of the bridge with their counters. Raises Unreachable or ApplyError."""
         return self.ask(bridge, lambda channel: list(read_groups(channel, self._limits.silence)))
 
-    def ask(self, bridge: str, read: Callable[[Channel], T]) -> T:
+    def ask[T](self, bridge: str, read: Callable[[Channel], T]) -> T:
         """Let a function send requests in the bridge's session, and return its result. Raises Unreachable."""
         with self._channel(bridge, self._limits.turn) as channel, self._translate_parse_errors(bridge):
             return read(channel)
@@ -468,7 +463,7 @@ class OpenFlowDriver:
         """
         self._flush(bridge, flush_zone, zones, "flush a conntrack zone")
 
-    def _flush(
+    def _flush[T](
         self, bridge: str, build_request: Callable[[int, T], bytes], items: Collection[T], operation: str
     ) -> None:
         """Flush connections or whole zones from conntrack, and wait until the switch has finished.

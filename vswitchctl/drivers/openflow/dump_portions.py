@@ -6,8 +6,6 @@ table at a time, and splits a large table further with a cookie mask. Together, 
 possible cookie, so the dump includes the flows of other programs.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

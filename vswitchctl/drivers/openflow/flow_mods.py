@@ -1,7 +1,5 @@
 """Decode the flow-mod of a user's app into the text that its flow has in a dump of OpenFlow 1.4."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 from struct import Struct

@@ -1,7 +1,5 @@
 """Decode, with os-ken, the actions that only other programs install, into the syntax of ovs-actions(7)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Read the groups of a bridge with their counters (OpenFlow 1.4.1 sections 7.3.5.9 and 7.3.5.10)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from typing import NamedTuple

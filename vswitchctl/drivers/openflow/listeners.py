@@ -1,7 +1,5 @@
 """Open OpenFlow connections to remote switches over TLS, or over plain TCP if the topology says so."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket
@@ -11,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from vswitchctl.drivers.ovsidl import Identity
 from vswitchctl.errors import UserError
@@ -29,8 +27,6 @@ The options set the idle seconds before the first probe, the seconds between pro
 
 UNACKNOWLEDGED_TIMEOUT_MS: Final = 10_000
 """The connection is closed if sent data stays unacknowledged this long (TCP_USER_TIMEOUT in tcp(7))."""
-
-Result = TypeVar("Result")
 
 
 class RemoteTransports:
@@ -136,7 +132,7 @@ class TlsSocket:
             sent_bytes = self._retry(partial(self._sock.send, unsent))
             unsent = unsent[sent_bytes:]
 
-    def _retry(self, call: Callable[[], Result]) -> Result:
+    def _retry[Result](self, call: Callable[[], Result]) -> Result:
         """Retry a non-blocking OpenSSL call until it succeeds, or raise TimeoutError.
 
         The TLS socket is unlocked between attempts, so that another thread can use it.

@@ -5,8 +5,6 @@ Configure a meter before adding flows that use it. Delete those flows before del
 The parsers check every length field, because the switch is not trusted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from struct import Struct

@@ -1,7 +1,5 @@
 """Look up existing bridges and ports by name over OpenFlow, for a switch without OVSDB access."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 

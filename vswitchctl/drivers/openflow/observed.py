@@ -3,8 +3,6 @@
 Data from a switch is untrusted, so the parsers check every length before they use it.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from collections import defaultdict

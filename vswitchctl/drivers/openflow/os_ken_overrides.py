@@ -13,8 +13,6 @@ override solves the problem listed beside it:
 - `_HandshakeLimit`: os-ken stores an unlimited number of port descriptions during the handshake.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Decode the packet-out of a user's app, and its frame, into the syntax of `ofproto/trace`."""
 
-from __future__ import annotations
-
 from struct import unpack_from
 from typing import Any, NamedTuple
 

@@ -6,8 +6,6 @@ round-robin. On overload, it drops the oldest packet of the longest queue instea
 The parsers check every length field, because the switch is not trusted.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
@@ -108,7 +106,7 @@ def parse_packet_in(bridge: str, data: bytes) -> PacketIn | None:
         cookie = int.from_bytes(properties.get(_COOKIE, b"")[4:], "big")
         table = int.from_bytes(properties.get(_TABLE, b"")[:1], "big")
         fields = dict(_parse_fields(properties.get(_METADATA, b"")))
-    except (StructError, LookupError, ValueError):
+    except StructError, LookupError, ValueError:
         return None
     if names_tenant:
         # Userdata that starts with SHARED names a tenant. The table and the opcode are then in a register, as
@@ -126,7 +124,7 @@ def _read_tenant_key(data: bytes) -> bytes:
     """
     try:
         userdata = dict(_parse_properties(data[HEADER.size + 8 :])).get(_USERDATA, b"")
-    except (StructError, ValueError):
+    except StructError, ValueError:
         return b""
     return userdata[len(SHARED) :] if userdata.startswith(SHARED) else b""
 

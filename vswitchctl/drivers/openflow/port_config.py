@@ -1,7 +1,5 @@
 """Find and clear the settings with which OFPT_PORT_MOD blocks a port (OpenFlow 1.4.1 section 7.2.1.1)."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

@@ -3,8 +3,6 @@
 Bytes from a switch are untrusted: every length is checked before it is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 

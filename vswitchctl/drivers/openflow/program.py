@@ -4,8 +4,6 @@ For speed, flow-mod messages of equal size are encoded together from one templat
 as fast as packing each message with `struct`.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections import defaultdict
@@ -82,7 +80,7 @@ def sort_by_shape(mods: Iterable[Mod]) -> list[Mod]:
         key, value = mod
         # This is `_shape(mod)`, inlined because the loop runs for every flow.
         shapes[value is None, len(key), 0 if value is None else len(value)].append(mod)
-    return list(chain.from_iterable(shapes[shape] for shape in sorted(shapes)))
+    return [*shapes[shape] for shape in sorted(shapes)]
 
 
 def _shape(mod: Mod) -> Shape:

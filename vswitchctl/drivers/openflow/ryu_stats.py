@@ -5,8 +5,6 @@ layout of version 1.3, except that ports and queues keep some fields in properti
 B.14.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from struct import Struct

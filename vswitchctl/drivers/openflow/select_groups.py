@@ -6,8 +6,6 @@ bridge stays with OpenFlow 1.4, in which the flows are encoded.
 The parsers check every length field, because the switch is not trusted.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing, contextmanager

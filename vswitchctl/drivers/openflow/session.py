@@ -7,8 +7,6 @@ The daemon reaches a local bridge through the socket `<rundir>/<bridge>.mgmt`. I
 on TCP.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import socket

@@ -4,8 +4,6 @@ Such a bridge often allows only OpenFlow 1.3. Its statistics of flows, tables an
 as in 1.4, and the ports' are converted (sections 7.2.1 and 7.3.5 of OpenFlow 1.3.5 and 1.4.1).
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 import time
@@ -13,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from struct import Struct
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 from os_ken.ofproto import ofproto_v1_3 as ofp13
 from os_ken.ofproto import ofproto_v1_4 as ofp
@@ -27,8 +25,6 @@ from vswitchctl.drivers.openflow.ports import parse_port_stats
 from vswitchctl.drivers.openflow.wire import HEADER, port_request
 from vswitchctl.errors import Unreachable, UserError
 from vswitchctl.model.state.counters import BridgeCounts, PortCounts
-
-T = TypeVar("T")
 
 _VERSION_BITMAP: Final = Struct(">HHI")
 _MULTIPART_BYTES: Final = 16
@@ -55,7 +51,7 @@ class Visitor:
         """Return the counters of the ports alone."""
         return self.ask(bridge, _read_port_counters)
 
-    def ask(self, bridge: str, read: Callable[[Channel], T]) -> T:
+    def ask[T](self, bridge: str, read: Callable[[Channel], T]) -> T:
         """Raise Unreachable, or UserError if the bridge allows neither OpenFlow 1.3 nor 1.4."""
         try:
             with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:

@@ -4,8 +4,6 @@ For speed, three frequent messages are encoded without os-ken: flow dump request
 (`program.py`) and packet-outs (`packets.py`). See docs/design/pipeline.md for benchmarks.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from struct import Struct, pack
 from typing import Any

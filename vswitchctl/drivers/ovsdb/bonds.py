@@ -3,8 +3,6 @@
 See "Bonding Configuration" and "Link Aggregation Control" in ovs-vswitchd.conf.db(5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Define the ovsdbapp commands that create, update and delete bridges."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vswitchctl.drivers.ovsdb.bridge_settings import (

@@ -1,7 +1,5 @@
 """Define the required bridge settings, such as the fail mode, and detect deviations from them."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ Hold the client's `lock` while reading the copy. When waiting for the server, re
 timeout.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterable

@@ -5,8 +5,6 @@ other programs. They also scan a whole table for each lookup, so changing many p
 time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -7,8 +7,6 @@ delete the flows. However, a bridge also starts over if its column `protocols` c
 then reconnects too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final, get_args
 

@@ -1,7 +1,5 @@
 """Read Open vSwitch bridges and ports from a database replica, and change them in transactions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Read the current state of bridges and ports from OVSDB rows, and cache the parsed rows."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Choose OpenFlow port numbers (ofport_request), so that flows can be installed before their ports exist."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Final

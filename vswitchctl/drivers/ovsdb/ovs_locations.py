@@ -1,7 +1,5 @@
 """Locate the systemd service, the database and the sockets of Open vSwitch on this host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

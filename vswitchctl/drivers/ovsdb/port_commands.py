@@ -1,7 +1,5 @@
 """Define the ovsdbapp commands that create, update and delete ports, with their interfaces and QoS rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -7,8 +7,6 @@ On the bridge of a user's controller, each port instead has a linux-noop row tha
 Ryu's OVSDB client turns a port's present row into one with queues, which must affect no other port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
@@ -76,7 +74,7 @@ def parse_queues(row: Any, owner: Owner) -> QueuesSpec | None:
             if queue_owner is not None:
                 guarantees.append(Guarantee(number, int(queue.other_config[MIN_RATE]), queue_owner))
         spec = QueuesSpec(rate, tuple(guarantees))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return spec if _matches_spec(qos, spec) else None
 

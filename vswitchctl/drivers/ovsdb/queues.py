@@ -1,7 +1,5 @@
 """Read the QoS and Queue rows (ovs-vswitchd.conf.db(5)) of both managed and unmanaged ports."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from vswitchctl.drivers.ovsdb.select import Row, as_list, select

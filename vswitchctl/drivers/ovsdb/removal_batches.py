@@ -4,8 +4,6 @@ ovs-vswitchd closes the devices of a transaction in the thread that also forward
 about 16 ms, because the kernel awaits an RCU grace period (packet_release in net/packet/af_packet.c).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Define which columns of the Open vSwitch database the daemon replicates."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 _STRING: Final = {"type": "string"}

@@ -1,7 +1,5 @@
 """Query and change OVSDB tables on demand, for data that is needed too rarely to keep a live local copy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Read and write the sFlow row of a bridge. A row without an ownership mark is never changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Maintain a live replica of the Open vSwitch database, and run transactions on that database."""
 
-from __future__ import annotations
-
 import json
 import logging
 import time

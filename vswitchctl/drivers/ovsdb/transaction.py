@@ -1,7 +1,5 @@
 """Run OVSDB transactions with a deadline, so that a hung database server cannot block the daemon."""
 
-from __future__ import annotations
-
 import queue
 import time
 from collections.abc import Iterator

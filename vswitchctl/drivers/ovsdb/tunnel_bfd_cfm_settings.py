@@ -1,7 +1,5 @@
 """Define the OVSDB Interface settings for tunnel ports, patch ports, BFD and CFM heartbeats."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 
@@ -93,5 +91,5 @@ def parse_tunnel(options: Mapping[str, str]) -> TunnelSpec | None:
     """
     try:
         return TunnelSpec(options["local_ip"], options["remote_ip"], int(options["dst_port"]))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None

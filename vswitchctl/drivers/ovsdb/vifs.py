@@ -5,8 +5,6 @@ address in external_ids:attached-mac. Moving the port is safe: when the VM stops
 the port on any bridge.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Since release 3.3, one limit in the database makes ovs-vswitchd refuse the comma
 zone (ct_zones_reconfigure in vswitchd/bridge.c). The methods raise Unreachable and ApplyError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 

@@ -9,8 +9,6 @@ the zone's row (ct_zones_reconfigure in vswitchd/bridge.c). A row is therefore c
 loses it for a moment after each restart.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import closing

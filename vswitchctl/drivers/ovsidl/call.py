@@ -1,7 +1,5 @@
 """Send JSON-RPC requests to ovsdb-server and to the control sockets (unixctl) of Open vSwitch."""
 
-from __future__ import annotations
-
 import errno
 import time
 from collections.abc import Iterable

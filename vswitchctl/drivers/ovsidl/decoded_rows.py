@@ -4,17 +4,12 @@ The library `ovs` tells the indexes of a table about every row that it adds, cha
 it discards all rows after a reconnect, which causes no row events (IndexedRows in ovs/db/custom_index.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 from uuid import UUID
 
-T = TypeVar("T")
-R = TypeVar("R")
 
-
-class _DecodedRows(Generic[T, R]):
+class _DecodedRows[T, R]:
     """A cache that poses as a table index, so that the library `ovs` calls `add`, `remove` and `clear`."""
 
     columns = ()
@@ -51,7 +46,7 @@ class _DecodedRows(Generic[T, R]):
         return self._result[0]
 
 
-def read_decoded(table: Any, decode: Callable[[Any], T | None], combine: Callable[[list[T]], R]) -> R:
+def read_decoded[T, R](table: Any, decode: Callable[[Any], T | None], combine: Callable[[list[T]], R]) -> R:
     """Return `combine` of the decoded rows of a table, as the same object until one of them changes.
 
     `decode` returns None to omit a row, and must read only that row. `combine` gets the rows in any order.

@@ -6,8 +6,6 @@
   rows of 1,000 interfaces (1 MB), while Python's `json` module needs 0.02 s.
 """
 
-from __future__ import annotations
-
 import codecs
 import errno
 import json
@@ -109,7 +107,7 @@ class Connection(jsonrpc.Connection):  # type: ignore[misc]
             # An error at the end of the text only means that the rest of the message has not arrived yet.
             if error.pos < len(text) and not error.msg.startswith("Unterminated string"):
                 self.error(errno.EPROTO)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             self.error(errno.EPROTO)
         self._pieces = [text[start:]]
 

@@ -6,8 +6,6 @@ The replacement parses rows on demand, and avoids repeated conversions by storin
 This module relies on internals of `ovs`, so pyproject.toml restricts the library's version.
 """
 
-from __future__ import annotations
-
 import logging
 import marshal
 from bisect import bisect_left
@@ -37,7 +35,7 @@ _INVALID_VALUE_ERRORS = (error.Error, ArithmeticError, AttributeError, LookupErr
 
 _OVSDB_TYPES = {str: StringType, int: IntegerType, bool: BooleanType}
 
-_MISSING = object()
+_MISSING = sentinel("_MISSING")
 
 
 class PlainColumns(_Columns):  # type: ignore[misc]

@@ -6,8 +6,6 @@ database.
 Certificates are reloaded for each connection, so renewing them requires no restart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket
@@ -16,17 +14,17 @@ from collections.abc import Iterator
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import ovs.poller
 import ovs.socket_util
 import ovs.stream
+lazy from cryptography import x509
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.x509 import Certificate
 
 from vswitchctl.errors import UserError
 from vswitchctl.pki.private_file import check_private
-
-if TYPE_CHECKING:
-    from cryptography.x509 import Certificate
 
 ISSUE_REMEDY = "issue a certificate with 'vswitchctl pki issue' on the host that has the CA"
 
@@ -79,9 +77,6 @@ class Identity:
         Raises UserError if the certificate is unreadable, is not valid now or is not signed by ca.crt. This
         gives the user a clear error, whereas the server would reject the certificate without explanation.
         """
-        # Import `cryptography` here, because the import takes 50 ms and only TLS needs it.
-        from cryptography import x509
-
         context = self.context()
         directory = cast(Path, self.directory)
         certificate = x509.load_pem_x509_certificate((directory / "host.crt").read_bytes())
@@ -129,11 +124,9 @@ class Identity:
 
 
 def _issued_by(certificate: Certificate, authority: Certificate) -> bool:
-    from cryptography.exceptions import InvalidSignature
-
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -206,7 +199,7 @@ class TlsStream(ovs.stream.SSLStream):  # type: ignore[misc]
             return status, b""
         try:
             return 0, self.socket.recv(size)
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             return errno.EAGAIN, b""
         except ssl.SSLZeroReturnError:
             return 0, b""

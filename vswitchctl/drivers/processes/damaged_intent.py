@@ -1,7 +1,5 @@
 """Keep a copy of a damaged intent database, and explain what may be lost and how to recover."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 Each operation uses one transaction, and works for both standalone and clustered databases.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

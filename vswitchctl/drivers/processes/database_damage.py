@@ -4,8 +4,6 @@ ovsdb-server takes any damage for such a write. It serves the records before the
 rest with its next write (read_db in ovsdb/ovsdb-server.c, and ovsdb_log_write in ovsdb/log.c).
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging
@@ -89,7 +87,7 @@ class StoredMark:
         try:
             content = json.loads(self.path.read_bytes()[:MARK_BYTES])
             return _Extent(str(content["fingerprint"]).encode(), int(content["size"]))
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+        except FileNotFoundError, ValueError, KeyError, TypeError:
             return None
 
     @property

@@ -1,7 +1,5 @@
 """Create, upgrade and modify OVSDB database files while no server has them open."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

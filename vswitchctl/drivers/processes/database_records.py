@@ -3,8 +3,6 @@
 ovsdb-tool cannot do this job, because it stops at the first damaged record.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Lock a directory with flock(2), so that only one process changes its contents at a time."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

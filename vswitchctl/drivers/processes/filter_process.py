@@ -1,7 +1,5 @@
 """Start and stop the process of `report_filter.py`."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -3,8 +3,6 @@
 The server runs either standalone or as a member of a Raft cluster.
 """
 
-from __future__ import annotations
-
 import logging
 import subprocess
 from collections.abc import Mapping
@@ -41,6 +39,7 @@ from vswitchctl.model.document.ovsdb_addresses import ServerAddress, member_addr
 from vswitchctl.pki.directory import Directory
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.settings import PREFIX, UNIX, Settings
+lazy from vswitchctl.pki import authority
 
 LOG = logging.getLogger(__name__)
 
@@ -178,8 +177,6 @@ class IntentServer:
         directory = self._members
         if first and not directory.ca.exists():
             # Import the module here, so that the supervisor process does not load `cryptography` (9 MB).
-            from vswitchctl.pki import authority
-
             authority.init(directory)
             authority.write_certificate_files(directory.path, authority.issue(directory, self._host))
         try:
@@ -339,7 +336,7 @@ class IntentServer:
         try:
             listen_address = member_address(address)._replace(port=self._port)
             self.filter.start(listen_address, self._relay_socket, self.gate.pid or 0, self._pki)
-        except (UserError, OSError, subprocess.SubprocessError):
+        except UserError, OSError, subprocess.SubprocessError:
             self.close_gate()
             raise
 

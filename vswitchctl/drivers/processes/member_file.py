@@ -1,7 +1,5 @@
 """Read and check the Raft log of a cluster member, and convert the log to a standalone database."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, Final
 

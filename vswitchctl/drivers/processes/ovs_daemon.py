@@ -1,7 +1,5 @@
 """Start and stop the ovsdb-server and ovs-vswitchd processes that vswitchctl runs itself."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

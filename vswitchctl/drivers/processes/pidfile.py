@@ -1,7 +1,5 @@
 """Find and stop daemons by their pidfiles, and ignore an unrelated process that has reused a PID."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal
@@ -26,7 +24,7 @@ def read_pid(pidfile: Path, program: str, root: Path = Path("/")) -> int | None:
     try:
         pid = int(_read(f"{root}/{pidfile}"))
         arguments = os.fsdecode(_read(f"{root}/proc/{pid}/cmdline")).split("\0")
-    except (FileNotFoundError, ProcessLookupError, ValueError):
+    except FileNotFoundError, ProcessLookupError, ValueError:
         return None
     return pid if _matches_command_line(arguments, program, pidfile) else None
 
@@ -43,7 +41,7 @@ def find_pids(pidfile: Path, program: str) -> list[int]:
     for entry in Path("/proc").glob("[0-9]*"):
         try:
             arguments = (entry / "cmdline").read_bytes().split(b"\0")
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
         if _matches_command_line([os.fsdecode(argument) for argument in arguments], program, pidfile):
             pids.append(int(entry.name))

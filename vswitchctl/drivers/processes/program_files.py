@@ -4,8 +4,6 @@
 The files are therefore recorded next to the pidfile when a process is started.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -71,7 +69,7 @@ def program_output(program: str, *options: str, **environment: str) -> str | Non
             errors="replace",
             timeout=QUERY_TIMEOUT,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
 
 

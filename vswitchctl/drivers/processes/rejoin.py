@@ -5,8 +5,6 @@ that lacks acknowledged changes. A joining server has a new ID, which no electio
 sent it the whole log (raft_run_reconfigure in ovsdb/raft.c). The old ID is then removed from the cluster.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@ relay returns as the result (RFC 7047 section 4.1.11), after any pending update 
 (ovsdb_jsonrpc_session_send in ovsdb/jsonrpc-server.c).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Calculate how long to wait before restarting a process such as ovsdb-server or dnsmasq."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.runtime.time_scale import scaled

@@ -3,8 +3,6 @@
 The supervisor process writes the file. The vswitchctl daemon and `vswitchctl doctor` read it.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -3,8 +3,6 @@
 A new minor version only adds tables and columns, so older daemons keep working after the upgrade.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

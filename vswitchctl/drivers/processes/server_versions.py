@@ -5,8 +5,6 @@ When a server of version 3.2 or later converts the schema, it writes a Raft entr
 earlier to 3.2 and later" in ovsdb(7), and parse_txn in ovsdb/ovsdb-server.c.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -3,8 +3,6 @@
 Open vSwitch's own --monitor option does not restart a killed process (ovs-vswitchd(8)).
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import select

@@ -3,8 +3,6 @@
 The supervisor is a separate process, so it keeps working if the vswitchctl daemon exits.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """Split a pcap stream into packet records. pcap-savefile(5) describes the format."""
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

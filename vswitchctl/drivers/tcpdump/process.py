@@ -1,7 +1,5 @@
 """Run tcpdump on a network device, in a process that cannot outlive the daemon."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

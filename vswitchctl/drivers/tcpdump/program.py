@@ -1,7 +1,5 @@
 """Find tcpdump, and run it for the jobs that need no network device."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

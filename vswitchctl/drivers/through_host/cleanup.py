@@ -1,7 +1,5 @@
 """Put back everything that an exit host has set."""
 
-from __future__ import annotations
-
 from vswitchctl.drivers.through_host import held_copy, routes, routing_rules, sysctls, table, witness
 
 

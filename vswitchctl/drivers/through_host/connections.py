@@ -1,7 +1,5 @@
 """List and delete entries of the host's own conntrack zone (linux/netfilter/nfnetlink_conntrack.h)."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import closing

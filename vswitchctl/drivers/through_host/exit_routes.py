@@ -5,8 +5,6 @@ The argument `found` is the `Exit` of the router, which describes its connection
 All functions may raise OSError and ApplyError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Set
 from ipaddress import ip_address
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The kernel lets only the owning socket change a table with an owner, and deletes
 An idle shell, the *holder*, therefore keeps the socket open. See docs/design/through-host.md.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket
@@ -61,7 +59,7 @@ def release_copies(originals: Collection[str] = TABLES, kept: int | None = None)
 def _is_holder(pid: int) -> bool:
     try:
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return HOLDER[-1].encode() in arguments
 

@@ -1,7 +1,5 @@
 """List the ports on which the host's own programs listen (proc_net_tcp.rst of Linux)."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Collection, Iterator
 from contextlib import suppress

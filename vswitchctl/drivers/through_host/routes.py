@@ -3,8 +3,6 @@
 All functions may raise OSError and ApplyError.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

@@ -3,8 +3,6 @@
 All functions may raise OSError and ApplyError. The structures are defined in linux/fib_rules.h.
 """
 
-from __future__ import annotations
-
 import errno
 import sys
 from collections.abc import Iterator, Set

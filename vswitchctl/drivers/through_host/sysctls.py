@@ -5,8 +5,6 @@ value itself says whether forwarding may be restricted and turned off again. See
 functions may raise OSError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Load, watch and delete the nftables tables of an exit host and of host ports, with the program nft(8)."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """List what the host's firewall already forwards, and where to."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_address

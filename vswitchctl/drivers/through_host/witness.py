@@ -4,8 +4,6 @@
 purge. Routes are not saved with it. All functions may raise OSError and ApplyError.
 """
 
-from __future__ import annotations
-
 import errno
 import sys
 from contextlib import closing

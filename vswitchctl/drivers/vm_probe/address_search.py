@@ -1,7 +1,5 @@
 """Ask the VMs for their IPv4 addresses with ARP, and remember the replies for a while."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Sequence
@@ -9,6 +7,7 @@ from ipaddress import ip_address, ip_interface
 from typing import Final, NamedTuple
 
 from vswitchctl.runtime.time_scale import scaled
+lazy from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
 
 TIMEOUT: Final = scaled(0.6)
 
@@ -51,8 +50,6 @@ class AddressSearch:
     def ask(self, questions: Sequence[Question], devices: set[str]) -> None:
         """Ask the NICs whose answers are not fresh. `devices` has the TAP devices that still exist."""
         # Import the probe code only when it is needed, because os-ken's packet library loads slowly.
-        from vswitchctl.drivers.vm_probe.probe import ProbeTarget, probe_interfaces
-
         with self._lock:
             self._answers = {key: answer for key, answer in self._answers.items() if key[0] in devices}
             due = [question for question in questions if question.guesses and self._is_due(question)]

@@ -3,8 +3,6 @@
 Probes must not trigger address conflict detection or overwrite a VM's neighbour cache entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface
 from typing import Any, Final

@@ -5,8 +5,6 @@ frames. The kernel discards the others without copying them while the socket's s
 (packet_rcv in net/packet/af_packet.c).
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

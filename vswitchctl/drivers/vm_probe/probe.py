@@ -1,7 +1,5 @@
 """Probe many VM interfaces at the same time, and collect the addresses that the VMs use."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing

@@ -4,8 +4,6 @@ Linux passes a frame to packet sockets before tc filters, bridges and Open vSwit
 __netif_receive_skb_core). The socket therefore also receives the frames that port security drops.
 """
 
-from __future__ import annotations
-
 import fcntl
 import socket
 import struct

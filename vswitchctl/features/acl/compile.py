@@ -3,8 +3,6 @@
 A port refers to its rules by an ID, so editing a rule usually does not change the port's settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Keep reporting a port forward that the ACLs of its target block, after the plan has warned of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.check import HealthSnapshot, check_on_request

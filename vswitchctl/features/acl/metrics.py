@@ -1,7 +1,5 @@
 """Count the packets that each ACL rule matches or drops."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import blake2b
 

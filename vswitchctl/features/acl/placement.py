@@ -1,7 +1,5 @@
 """Find the users of the ACLs, and choose the place of a new rule."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

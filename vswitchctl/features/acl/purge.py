@@ -1,7 +1,5 @@
 """Delete the audit records when this host is purged."""
 
-from __future__ import annotations
-
 from vswitchctl.features.acl.audit.records import RecordFiles
 from vswitchctl.reconcile.purge import PurgeHooks
 

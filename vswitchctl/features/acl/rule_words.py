@@ -1,7 +1,5 @@
 """Describe an ACL rule in words."""
 
-from __future__ import annotations
-
 from vswitchctl.model.document.acl import Rule
 
 

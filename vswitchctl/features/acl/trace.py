@@ -1,7 +1,5 @@
 """Explain how the ACLs allow, block or reject a traced packet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Notice that a guest has left its lease for its fixed address without telling libvirt."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from vswitchctl.drivers.vm_probe.address_search import AddressSearch, Question

@@ -1,7 +1,5 @@
 """Find the libvirt networks and Linux bridges that no topology has, with the NICs in them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

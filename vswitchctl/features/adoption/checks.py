@@ -1,7 +1,5 @@
 """Validate the networks that take the VMs of an existing libvirt network or Linux bridge."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 

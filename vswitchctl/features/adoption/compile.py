@@ -1,7 +1,5 @@
 """Describe each adopted network to its bridges."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, ip_network

@@ -4,8 +4,6 @@ Only libvirt's definition can tell what `adopt` has copied from what the user ha
 not converted, because that definition cannot be read, is valid too, and keeps its own DHCP and DNS service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_network

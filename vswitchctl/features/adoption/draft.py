@@ -1,7 +1,5 @@
 """Write the topology file that adopts a libvirt network or a Linux bridge."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import chain, count
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Give libvirt its DHCP and DNS service back, and convert the stored adoptions of release 0.13.0."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Report an adopted libvirt network that is missing or has lost its NAT, and rules that cannot apply."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Tell the libvirt hook which adopted NICs have rules, so that they wait for the daemon without a network."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from xml.sax.saxutils import escape
 

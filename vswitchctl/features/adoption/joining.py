@@ -1,7 +1,5 @@
 """Describe how the NICs of an adopted libvirt network join it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from vswitchctl.model.document.networks import Network

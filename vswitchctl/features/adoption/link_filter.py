@@ -13,8 +13,6 @@ Those packets would also skip the host's rules for bridges, so the filter takes 
 while no daemon would notice a new one.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

@@ -1,7 +1,5 @@
 """Follow what libvirt says about the adopted networks of this host, including their leases."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from ipaddress import ip_address, ip_interface

@@ -4,8 +4,6 @@ The switch learns where to send the replies from a packet of the client, but the
 a move, the daemon therefore shows the switch a request of each connection. See docs/design/adoption.md.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from itertools import islice
@@ -25,6 +23,7 @@ from vswitchctl.pipeline.fields import PROTO_TCP, PROTO_UDP
 from vswitchctl.reconcile.feature_hooks import TapMove
 from vswitchctl.runtime.logs import about
 from vswitchctl.topology.queries.adopted import list_external_links
+lazy from vswitchctl import frames
 
 LOG = logging.getLogger(__name__)
 
@@ -71,8 +70,6 @@ def _list_replies(host: AdoptedHost) -> Iterator[Direction]:
 
 def _build_request(host: AdoptedHost, reply: Direction) -> bytes:
     """Return a frame in the opposite direction of a reply. The switch reads only its addresses and ports."""
-    from vswitchctl import frames
-
     mac = host.mac.to_bytes(6)
     client = frames.Station(mac, reply.destination.packed)
     server = frames.Station(mac, reply.source.packed)

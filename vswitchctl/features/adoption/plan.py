@@ -1,7 +1,5 @@
 """List what running VMs notice when a topology takes them out of a Linux bridge."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 

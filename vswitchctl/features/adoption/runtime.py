@@ -1,7 +1,5 @@
 """Keep the host's settings for the adopted networks, and prepare the moves of their VMs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Pass the addresses that the file fixes in an adopted libvirt network on to libvirt's DHCP server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.drivers.libvirt.network_definition import KnownHost, add_static_hosts

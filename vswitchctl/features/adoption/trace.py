@@ -1,7 +1,5 @@
 """Leave a trace open where the host and libvirt's rules decide what happens to its packet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_interface
 

@@ -1,7 +1,5 @@
 """Determine the health of each bond from the link state and LACP state of its members."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Collection, Iterator, Mapping

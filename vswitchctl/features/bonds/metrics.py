@@ -1,7 +1,5 @@
 """Report the state of each bond member as a metric."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vswitchctl.diagnostics.telemetry import metric_families

@@ -1,7 +1,5 @@
 """Find the bridges that use conntrack helpers, and the ports with connections from another host."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from vswitchctl.compiler.cache import step

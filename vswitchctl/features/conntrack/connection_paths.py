@@ -3,8 +3,6 @@
 A packet is routed at the switch at which it enters, so it travels in the network of its receiver.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
 

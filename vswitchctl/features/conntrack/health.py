@@ -1,7 +1,5 @@
 """Report full conntrack zones and a crowded conntrack table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

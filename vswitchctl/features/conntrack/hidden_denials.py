@@ -1,7 +1,5 @@
 """Find the open connections that a change denies by the address of a client before NAT."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cached_property
 

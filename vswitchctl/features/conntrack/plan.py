@@ -1,7 +1,5 @@
 """List the open connections that a change would cut, and report the cases that cannot be predicted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial

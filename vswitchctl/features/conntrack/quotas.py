@@ -7,10 +7,7 @@ Half of a tenant's quota is split equally among its interfaces. The other half i
 servers get more entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
-from types import MappingProxyType
 
 from vswitchctl.model.state.holders import Holder
 from vswitchctl.model.state.intent import Intent
@@ -48,7 +45,7 @@ def calculate_zone_limits(
     tenants: Mapping[int, str],
     used: Mapping[int, int],
     routers: Set[int] = frozenset(),
-    earlier: Mapping[int, int] = MappingProxyType({}),
+    earlier: Mapping[int, int] = frozendict(),
 ) -> dict[int, int]:
     """Return the connection limit of each conntrack zone.
 

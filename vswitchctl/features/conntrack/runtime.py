@@ -1,7 +1,5 @@
 """Create the settings and the background worker of connection tracking."""
 
-from __future__ import annotations
-
 from vswitchctl.drivers.ovsdb.zone_limits import StoredLimits
 from vswitchctl.features.conntrack.revoked_connections import RevokedConnections
 from vswitchctl.features.conntrack.small_fragments import SmallFragments

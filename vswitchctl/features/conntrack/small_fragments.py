@@ -3,8 +3,6 @@
 ovs-vswitchd loses this setting when it exits, and when the last bridge of the datapath is deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from vswitchctl.drivers.conntrack.fragments import allow_small_fragments, has_default_fragment_size

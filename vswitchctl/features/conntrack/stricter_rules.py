@@ -3,8 +3,6 @@
 The compiled rules are compared, so a peer counts with its addresses, and names and logs make no difference.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Keep the connection limits of one datapath. See "Connection limits" in docs/design/acls.md."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time

@@ -1,7 +1,5 @@
 """Transfer the conntrack entries of a migrating VM to the destination host."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable

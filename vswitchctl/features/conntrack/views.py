@@ -1,7 +1,5 @@
 """Query and flush the conntrack entries of the interfaces that vswitchctl manages."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """Limit conntrack entries, so that no tenant can fill the shared table."""
 
-from __future__ import annotations
-
 import logging
 import math
 from collections.abc import Callable, Mapping

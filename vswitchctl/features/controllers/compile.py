@@ -1,7 +1,5 @@
 """Request the stored port numbers on the bridges that belong to a user's controller."""
 
-from __future__ import annotations
-
 from vswitchctl.compiler.cache import Step, step
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.inputs import LAYOUT, PORT_NUMBERS

@@ -4,8 +4,6 @@
 itself once that socket and all pairs are closed, so nothing has to supervise or stop it.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Agree on an OpenFlow version by exchanging OFPT_HELLO (OpenFlow 1.5.1 sections 6.3.3 and 7.5.1)."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection
 from struct import Struct

@@ -5,8 +5,6 @@ vswitchd/bridge.c), which need OpenFlow 1.4. The relay therefore negotiates the 
 then passes the two sockets to `copier.py`, so that a connection survives a restart of the daemon.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -1,7 +1,5 @@
 """Keep the sockets in the run directory of Open vSwitch through which it reaches users' controllers."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

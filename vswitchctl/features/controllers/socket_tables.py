@@ -1,7 +1,5 @@
 """Look up a controller in the kernel's socket tables (proc_net(5)), so that it sees no connection."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

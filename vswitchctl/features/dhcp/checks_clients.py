@@ -1,7 +1,5 @@
 """Check for DHCP and DNS settings that dnsmasq accepts, but that do not have the intended effect."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache

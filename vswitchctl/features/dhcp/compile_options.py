@@ -1,7 +1,5 @@
 """Compile the DHCPv4 lines of dnsmasq's options file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 dnsmasq rereads the files with plain names on SIGHUP, but it reads a wildcard only when it starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from vswitchctl.topology.queries.dns_records import Record, find_covering

@@ -1,7 +1,5 @@
 """Check the DHCP and DNS service of each network on this host."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Report the state of each DHCP and DNS service as a metric."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vswitchctl.diagnostics.telemetry import metric_families

@@ -4,8 +4,6 @@ dnsmasq guesses a value's type, and skips lines that it cannot parse. See parse_
 opttab in src/dhcp-common.c (version 2.90). RFC 2132 and later RFCs define the correct types.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from ipaddress import IPv4Address, IPv4Network

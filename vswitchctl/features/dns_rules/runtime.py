@@ -1,7 +1,5 @@
 """Keep what DNS rules need from this host: running relays, and a published list of its addresses."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from ipaddress import ip_interface

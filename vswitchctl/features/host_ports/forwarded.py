@@ -3,8 +3,6 @@
 After masquerading, only netfilter can still tell the two apart. See docs/design/host-protection.md.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Report a route that the host has gained in a prefix of a topology, for example from a VPN."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.health.check import HealthSnapshot, check_on_request

@@ -3,8 +3,6 @@
 A route such as 10.0.0.0/8 is mostly unused, and only the administrator knows whether the overlap does harm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.changes.feature_hooks import HostPlan, PlanHooks

@@ -5,8 +5,6 @@ exception is a *pinned* uplink, which keeps its present gateways because it cann
 because its successor needs time to take over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The hosts do not change their paths at the same moment, so a frame can return to
 duplicate shows again with its next frame.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from typing import Final

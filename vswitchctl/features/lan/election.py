@@ -7,8 +7,6 @@ A heartbeat ID is the uplink's fixed `mark`, XORed with its handicaps. The lowes
 the `Standing`. Each of the following bits stands for outside networks in which the uplink cannot perform NAT.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ A seat is a local uplink that sends heartbeats. Its standing says how willing it
 steps back by reporting a worse standing. While it is pinned, it keeps its present roles.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

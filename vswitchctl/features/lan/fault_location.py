@@ -4,8 +4,6 @@ A probe that gets no reply says nothing about the place of the fault. A host the
 only if nothing replies to it, while a witness reports that the LAN works and only this uplink is missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from vswitchctl.features.lan.peer_reach import Survey

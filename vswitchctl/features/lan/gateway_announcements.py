@@ -7,8 +7,6 @@ Some MAC addresses only receive NAT traffic and never send. The host announces t
 that physical switches send their traffic here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from typing import Final

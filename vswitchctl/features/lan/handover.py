@@ -1,7 +1,5 @@
 """Tell which gateways still depend on this host. A host in maintenance hands them over by itself."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Final, NamedTuple

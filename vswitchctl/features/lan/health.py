@@ -1,7 +1,5 @@
 """Observe the health of physical LANs: unbonded uplinks, VLANs, gateways, loops and BPDUs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Send probe frames through uplinks whose LAN may have a loop (see `features/lan/loops.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from openflow_apps.lan.loop_probe import loop_probe

@@ -6,8 +6,6 @@ address would then attract traffic. Some routers ignore such a sender, and reply
 section 2.1.1), so a probe is the last resort.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 from math import inf

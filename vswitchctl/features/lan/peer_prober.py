@@ -3,8 +3,6 @@
 The probes run when something has changed, and are repeated only while a fault lasts.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 Heartbeats only show that a host is alive. `peer_prober.py` decides when the probes run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 

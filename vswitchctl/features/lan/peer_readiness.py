@@ -1,7 +1,5 @@
 """Ask other hosts whether they have applied a topology, and so reply to its VLAN probes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
@@ -58,5 +56,5 @@ def peer_state(parts: Future[Reply]) -> PeerState:
     try:
         views = map(PartView.model_validate_json, parts.result(timeout=0).lines())
         return PeerState(parts={view.topology: view for view in views})
-    except (VswitchctlError, TimeoutError):
+    except VswitchctlError, TimeoutError:
         return PeerState()

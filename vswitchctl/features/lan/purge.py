@@ -1,7 +1,5 @@
 """Delete the saved elections of gateways and the findings on uplinks when this host is purged."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from vswitchctl.features.lan.saved_elections import ElectionFile

@@ -1,7 +1,5 @@
 """Log and record with its reason when this host takes or leaves a gateway on a physical LAN."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Background work on physical LANs: elect the gateway hosts, and announce gateways and MAC addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

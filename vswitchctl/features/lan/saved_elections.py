@@ -1,7 +1,5 @@
 """Save this host's state in the elections of gateways, so that a restart of the daemon moves no gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Save the findings on this host's uplinks, so that a restart of the daemon ends no detour."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

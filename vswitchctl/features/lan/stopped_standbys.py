@@ -4,8 +4,6 @@ Open vSwitch keeps sending heartbeats without the daemon, so these hosts look al
 failover. This module therefore contacts their daemons directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """Check that the next gateway host can copy the NAT connections, before a maintenance hands them over."""
 
-from __future__ import annotations
-
 from vswitchctl.cluster.daemons.liveness import is_cut_off, is_daemon_working
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.features.lan.handover import CUT_OFF_SUCCESSORS

@@ -1,7 +1,5 @@
 """Tell a trace in which order to look for the active gateway host."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.tracing.feature_hooks import TraceHooks
 from vswitchctl.features.lan.failover_order import lan_gateways
 

@@ -3,8 +3,6 @@
 Frames for them are then flooded, and so find a silent machine that has moved to another uplink.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decide for how long an uplink steps back in the elections of gateways, and when its roles are pinned."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from math import inf
 from typing import Final

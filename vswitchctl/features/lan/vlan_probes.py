@@ -1,7 +1,5 @@
 """Send VLAN probes, and collect the replies. `openflow_apps/lan/vlan_probe.py` builds the frames."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -1,7 +1,5 @@
 """Validate the libvirt names and assigned addresses of networks, and the policies of their port groups."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

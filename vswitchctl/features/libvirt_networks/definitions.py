@@ -1,7 +1,5 @@
 """Define the networks of the topologies in libvirt, so that VMs can join them by name."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial

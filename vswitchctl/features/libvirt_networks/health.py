@@ -3,8 +3,6 @@
 Other networks have a fixed set of endpoints, so their addresses are checked when the topology is applied.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from functools import partial

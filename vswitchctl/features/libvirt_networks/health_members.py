@@ -1,7 +1,5 @@
 """Report missing libvirt networks, NICs that could not join, and obsolete networks still in use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

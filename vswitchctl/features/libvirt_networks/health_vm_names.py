@@ -3,8 +3,6 @@
 Only one host reports each result, to avoid duplicates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Preview the changes to libvirt networks before a topology is applied or destroyed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.changes.declared.addresses import address_changes

@@ -1,7 +1,5 @@
 """Define the libvirt networks, report the NICs that join them, set MTUs and publish DHCP leases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

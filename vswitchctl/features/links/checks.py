@@ -1,7 +1,5 @@
 """Warn about a path with more patch links in a row than Open vSwitch follows, and check emulated links."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.features.links.checks_emulation import check_emulated_links

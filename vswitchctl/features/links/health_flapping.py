@@ -1,7 +1,5 @@
 """Report the links, tunnels and uplinks that flap, or whose recovery the database lacks."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence, Set
 from math import ceil

@@ -1,7 +1,5 @@
 """End the hold of a link that no longer exists, so that a later link of the same name does not inherit it."""
 
-from __future__ import annotations
-
 from vswitchctl.reconcile.feature_hooks import RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.workers import DatabaseWorker
 

@@ -1,7 +1,5 @@
 """Add NAT routers, their health checks and their addresses on physical LANs to the compiler's output."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from vswitchctl.compiler.cache import step

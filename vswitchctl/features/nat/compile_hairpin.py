@@ -1,7 +1,5 @@
 """Collect the denials that must hold although NAT hides the sender. See docs/design/acls.md."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address

@@ -4,8 +4,6 @@ The configuration depends on the available kernel modules, and on whether this h
 NAT gateway.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import chain

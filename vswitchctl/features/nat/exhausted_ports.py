@@ -1,7 +1,5 @@
 """Detect NAT routers that have no free port for new connections, using the drop counters of the switches."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

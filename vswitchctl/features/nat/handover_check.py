@@ -1,7 +1,5 @@
 """Confirm that the successor of a host in maintenance has all NAT connections of that host."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Port exhaustion is detected only on the userspace datapath, which counts the res
 `openflow_apps/nat/app.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Calculate the NAT metrics of each router from the flow counters of the switches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.telemetry import metric_families

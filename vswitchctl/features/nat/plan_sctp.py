@@ -1,7 +1,5 @@
 """Refuse an SCTP port forward on a datapath that would open all SCTP ports of its target."""
 
-from __future__ import annotations
-
 from vswitchctl.changes.feature_hooks import HostCheck
 from vswitchctl.compiler.wiring_builder import datapath_type
 from vswitchctl.errors import Conflict

@@ -1,7 +1,5 @@
 """Delete the saved list of failed targets when this host is purged."""
 
-from __future__ import annotations
-
 from vswitchctl.features.nat.health_checks.results import save_failures
 from vswitchctl.reconcile.purge import PurgeHooks
 

@@ -1,7 +1,5 @@
 """Set the timeouts of NAT, copy connections to the standby host, and check the targets of forwards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Explain why NAT translates or drops a traced packet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop, FlowOrigins

@@ -1,7 +1,5 @@
 """Tell the standby hosts that this host has translated packets, so that they need not ask an idle host."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from openflow_apps.lan.vlan_probe import notice

@@ -3,8 +3,6 @@
 The conntrack zones of the topology's ACLs get the longer timeouts too, so that ACLs do not drop late replies.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ The OpenFlow table alone does not reveal the reason, because one table checks bo
 `openflow_apps/port_security/app.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Check that the QoS queues in the Open vSwitch database also exist in the kernel."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Describe the rate limits and the storm control that a traced packet passes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.diagnostics.tracing.feature_hooks import (

@@ -1,7 +1,5 @@
 """Build the API views of QoS profiles, and of meters and queues with their counters."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

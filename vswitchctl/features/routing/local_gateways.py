@@ -8,8 +8,6 @@ The endpoint need not ever ask again, because any working TCP connection confirm
 Linux, and RFC 4861 section 7.3.1). Each host therefore corrects its endpoints once it knows the address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache, partial
 

@@ -1,7 +1,5 @@
 """Send probes to next hops, and find out from the counters of flows which next hops have replied."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Final

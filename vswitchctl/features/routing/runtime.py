@@ -1,7 +1,5 @@
 """Background work of routing: announce the IP addresses that have moved to another MAC address."""
 
-from __future__ import annotations
-
 from vswitchctl.features.routing.announcements import MovedAddresses
 from vswitchctl.features.routing.local_gateways import LocalGateways
 from vswitchctl.features.routing.new_vm_gateways import NewVmGateways

@@ -1,7 +1,5 @@
 """Save which VM last had each address, because an address can pass to another VM without a new generation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 The router delivers to the endpoint, but its switch still learns the other machine's claim.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Explain how a router forwards or drops a traced packet, and doubt what it only remembers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Check the routes to the sFlow collectors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Find out whether the host has routes to its sFlow collectors."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Keep sFlow working when the host's routes or addresses change, and report a collector without a route."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.features.sflow.routes import describe_missing_routes, find_source_address

@@ -1,7 +1,5 @@
 """Observe whether the host forwards the packets of its routers with `through_host`."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator, Mapping

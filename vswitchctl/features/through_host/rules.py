@@ -1,7 +1,5 @@
 """Write the nftables rules of an exit host. docs/design/through-host.md explains them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

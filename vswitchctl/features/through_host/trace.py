@@ -4,8 +4,6 @@ The functions mirror `rules.py`. They can read only the routes and addresses of 
 another exit host is handed over there unless it returns to a floating IP or a routed subnet.
 """
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Validate a topology that has an encrypted overlay."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends

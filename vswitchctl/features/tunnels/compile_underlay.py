@@ -4,8 +4,6 @@ All topologies share the underlay bridges, because a NIC can belong to only one 
 tunnel endpoint of one topology on this host, which a `TunnelEnds` describes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_interface
 from itertools import groupby

@@ -5,8 +5,6 @@ sent it. This happens on output to any device with an IP address, even a link-lo
 terminate_native_tunnel in ofproto/ofproto-dpif-xlate.c.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_interface
 from typing import NamedTuple

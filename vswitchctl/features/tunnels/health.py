@@ -1,7 +1,5 @@
 """Observe the health of tunnels with BFD, and test the underlay MTU with full-sized pings."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

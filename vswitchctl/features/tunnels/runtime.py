@@ -1,7 +1,5 @@
 """Keep the WireGuard device of the encrypted tunnels configured."""
 
-from __future__ import annotations
-
 from vswitchctl.features.tunnels.encryption.device import WireGuardDevice
 from vswitchctl.reconcile.feature_hooks import RuntimeHooks
 

@@ -1,7 +1,5 @@
 """Explain in a trace why a forged tunnel packet is dropped."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.feature_hooks import (
     TraceHooks,

@@ -1,7 +1,5 @@
 """Hand over the leadership of the database, and check whether its quorum needs this host."""
 
-from __future__ import annotations
-
 import logging
 from collections import Counter
 from collections.abc import Collection, Iterator

@@ -3,8 +3,6 @@
 The host reports the tunnels of that traffic as failed, so all hosts choose the same paths around it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Set
 from typing import Final

@@ -8,8 +8,6 @@ A *hint* is the new IP address of a member, which the user has given and the clu
 a mistyped hint of an earlier run.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Invite and remove hosts. These operations run on a member, and may raise VswitchctlError."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """Update this host's certificates and its role to match the cluster record."""
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tell the ordinary hosts the new address of this member, because they may know no other member."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Send requests to the membership service of a member."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from pathlib import Path

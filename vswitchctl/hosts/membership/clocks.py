@@ -1,7 +1,5 @@
 """Compare this host's clock with the clock of a member, and with the dates of certificates."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from typing import Final

@@ -1,7 +1,5 @@
 """Collect what each host can reach, and decide which host causes a failed connection."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import closing

@@ -3,8 +3,6 @@
 Every member runs a coordinator. If two members decide at the same time, only one transaction succeeds.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Store this host's keys and certificates, and its copy of the cluster record. Methods may raise OSError."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

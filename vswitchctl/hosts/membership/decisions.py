@@ -1,7 +1,5 @@
 """Choose the members, change the addresses of hosts, and advance a CA rotation, without any I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from itertools import islice
 from typing import Final

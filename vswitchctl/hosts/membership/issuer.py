@@ -1,7 +1,5 @@
 """Authorize the requests of hosts, and issue their certificates. This code runs on the members."""
 
-from __future__ import annotations
-
 import hmac
 import time
 from datetime import UTC, datetime

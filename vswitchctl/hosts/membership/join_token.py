@@ -1,7 +1,5 @@
 """Encode and decode the token that `cluster invite` prints and `cluster join` reads."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Define the messages of the membership service. A connection carries one line of JSON in each direction."""
 
-from __future__ import annotations
-
 import socket
 import time
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """Serve joins and certificate requests over TLS. Only the members run this service."""
 
-from __future__ import annotations
-
 import json
 import logging
 import math

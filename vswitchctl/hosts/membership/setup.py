@@ -1,7 +1,5 @@
 """Create a cluster on this host, or join this host to a cluster. The caller restarts the daemon."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

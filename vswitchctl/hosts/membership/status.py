@@ -1,7 +1,5 @@
 """Describe the hosts, the invitations and the problems of the cluster."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress

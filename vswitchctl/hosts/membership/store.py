@@ -1,7 +1,5 @@
 """Read and change the cluster's records through the database server of this member."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final

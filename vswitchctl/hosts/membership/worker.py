@@ -1,7 +1,5 @@
 """Run the agent in the daemon of every host, and the service and the coordinator on the members."""
 
-from __future__ import annotations
-
 import logging
 import math
 import threading

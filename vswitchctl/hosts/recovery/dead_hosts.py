@@ -4,8 +4,6 @@ A host is dead if a majority of the members of the database cluster see neither 
 heartbeats. A member that does not reply never counts towards that majority.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor, as_completed

@@ -1,7 +1,5 @@
 """Report a host that uses its saved topologies, or that cannot save them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Save this host's topologies to its disk, and restore them if the database does not reply after a start."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

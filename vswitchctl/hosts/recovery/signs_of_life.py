@@ -1,7 +1,5 @@
 """Look for signs of life from another host. `dead_hosts.py` combines the results of the cluster members."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

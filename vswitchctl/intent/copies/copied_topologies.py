@@ -1,7 +1,5 @@
 """Decode the topologies in a copy of the database's rows, such as a backup."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

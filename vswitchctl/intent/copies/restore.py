@@ -5,8 +5,6 @@ replaces the contents of the database. The old reports describe the hosts of tha
 today's reports, and brings back only the addresses of joined VMs and the places of migrated nodes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -7,8 +7,6 @@ Releases up to 0.13.0 left no record. If the database is the continuation of the
 lost since then therefore also counts as revoked, unless a restore has removed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.drivers.processes.database_copy import Rows

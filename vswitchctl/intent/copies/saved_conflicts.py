@@ -4,8 +4,6 @@ The saved copy of a topology is older than the rest of the file while a change a
 `saved_rows.py`). If that change has released a device or a number, another topology may have taken it since.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from typing import NamedTuple

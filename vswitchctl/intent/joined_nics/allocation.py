@@ -1,7 +1,5 @@
 """Give this host's joined NICs their IP addresses, conntrack zones and meter IDs."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping

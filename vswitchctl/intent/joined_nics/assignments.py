@@ -3,8 +3,6 @@
 After such an assignment, the rows of the node's earlier hosts no longer count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from vswitchctl.intent.joined_nics.notes import DISPUTE, HANDOVER, lock_subjects, lock_transfer

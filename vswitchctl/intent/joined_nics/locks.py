@@ -4,8 +4,6 @@ With these records, a host can claim a VM, pass it to another host, or reject an
 `notes.py` describes how the records are stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ Ranks are stored in the database (`Member.name_rank`). They do not depend on clo
 hosts, and survive a restart.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import Final

@@ -16,8 +16,6 @@ The column `network` of a note is empty. Older versions of vswitchctl ignore row
 need no change of the schema.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Set
 from contextlib import suppress

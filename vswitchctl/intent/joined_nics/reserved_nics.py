@@ -1,7 +1,5 @@
 """Find the addresses of joined NICs in plain rows, and decide which of them a restore reserves."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from types import SimpleNamespace

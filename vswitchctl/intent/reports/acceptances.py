@@ -3,8 +3,6 @@
 Each is a row in table Cluster_Record. Only members can write that table, and every host replicates them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 The functions work on plain rows, because they run on a backup, or before the daemon connects to the database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Set
 from dataclasses import dataclass, field
 from typing import Any, Final

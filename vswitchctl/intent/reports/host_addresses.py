@@ -1,7 +1,5 @@
 """Publish and read the IP addresses of the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address

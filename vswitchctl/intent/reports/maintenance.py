@@ -4,8 +4,6 @@ Each such host has a row in table Cluster_Record. Only members of the cluster ca
 restoring a backup leaves it unchanged. The row also says whether the host was found safe to switch off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

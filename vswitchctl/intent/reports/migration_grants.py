@@ -4,8 +4,6 @@ Only members can write the table of grants. A grant is the hash of a random secr
 the hosts that read the table cannot use the grant.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import secrets

@@ -1,7 +1,5 @@
 """Convert the records of live migrations between database rows and model objects."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 

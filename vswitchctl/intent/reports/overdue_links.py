@@ -1,7 +1,5 @@
 """Notice that a report of failed links does not reach the database, and let this host act on it alone."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Final

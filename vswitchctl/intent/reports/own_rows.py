@@ -3,8 +3,6 @@
 A host cannot change the reports of another host.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache

@@ -1,7 +1,5 @@
 """Write status reports to the intent database in the background, and retry failed writes."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """Add the hosts' migrations, failed tunnels and maintenance to a stored topology."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Read and write what hosts report: their status, failed tunnels, VM NICs and migrations."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Set
 

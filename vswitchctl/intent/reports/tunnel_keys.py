@@ -1,7 +1,5 @@
 """Publish and read the public WireGuard keys of the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.intent.reports.store import ReportStore

@@ -1,7 +1,5 @@
 """Add and remove API tokens in the intent database, which stores only the hash of each secret."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from itertools import chain
 from typing import Any, NamedTuple

@@ -1,10 +1,7 @@
 """Cache the API tokens from the database replica, so that readers do not have to wait for a lock."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Any
 
 from vswitchctl.model.views.tokens import Role, StoredToken, Tokens
@@ -20,7 +17,7 @@ class TokenReplica:
     """
 
     def __init__(self) -> None:
-        self.tokens: Tokens = MappingProxyType({})
+        self.tokens: Tokens = frozendict()
         self._seen: frozenset[Any] = frozenset()
 
     def look(self, rows: Mapping[Any, Any], touched: bool) -> bool:
@@ -33,7 +30,7 @@ class TokenReplica:
             return False
         self._seen = row_ids
         tokens = (stored_token(row) for row in rows.values())
-        self.tokens = MappingProxyType({token.id: token for token in tokens if token is not None})
+        self.tokens = frozendict({token.id: token for token in tokens if token is not None})
         return True
 
 

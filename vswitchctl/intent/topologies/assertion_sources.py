@@ -3,8 +3,6 @@
 Assertions are in the column `extra_keys`, so they have no rows that could hold their own lines.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from contextlib import suppress

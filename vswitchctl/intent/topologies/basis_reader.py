@@ -1,7 +1,5 @@
 """Read the data on which a change depends from the replica of the intent database."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from vswitchctl.intent.connection import IntentIdl

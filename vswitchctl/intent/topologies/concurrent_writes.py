@@ -3,8 +3,6 @@
 The version check runs inside the transaction, and runs again on every retry.
 """
 
-from __future__ import annotations
-
 from vswitchctl.errors import Outdated
 
 

@@ -4,14 +4,12 @@ Each pending change has a row in the table Confirmation. The transactions that a
 change also insert or delete that row, and the change's timer in the table Cluster_Record.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from vswitchctl.errors import Conflict, NotFound
 from vswitchctl.intent.replica import Replica
@@ -22,8 +20,6 @@ from vswitchctl.intent.topologies.tables import CLUSTER_RECORD, CONFIRMATION
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite
 from vswitchctl.model.state.intent import ROLLBACK_TIMER, RollbackTimer, Unconfirmed
 from vswitchctl.runtime.boot_clock import boot_id, since_boot
-
-T = TypeVar("T")
 
 
 class ConfirmCommand(UserWrite):
@@ -78,7 +74,7 @@ def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed |
     return None
 
 
-def read_with_unconfirmed(
+def read_with_unconfirmed[T](
     read: Callable[[], T], list_unconfirmed: Callable[[], Iterable[Unconfirmed]]
 ) -> tuple[T, tuple[Unconfirmed, ...]]:
     """Return the result of `read`, and the changes that were unconfirmed just before or just after it.

@@ -1,7 +1,5 @@
 """The transaction that deletes a topology and keeps its last version in the change history."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vswitchctl.intent.joined_nics.notes import RESERVATION

@@ -3,8 +3,6 @@
 New settings can therefore be added without changing the database schema.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from typing import Any, get_args

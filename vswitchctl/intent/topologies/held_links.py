@@ -4,8 +4,6 @@ A hold is a row in table Failed_Tunnel that names its two bridges in descending 
 failure names them in ascending order. The row belongs to the host of one of the bridges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 A generation may also store a text, which is the topology file that was applied (see `text_rows.py`).
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass

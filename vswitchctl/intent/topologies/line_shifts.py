@@ -5,8 +5,6 @@ Inserting one line would therefore require rewriting the rows of all later objec
 stores line shifts. A line shift is a range of line numbers and an offset to add to them.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import ItemsView, Iterator, Mapping

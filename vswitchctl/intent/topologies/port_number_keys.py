@@ -3,8 +3,6 @@
 Only a topology with the key `controller` has them, so every release that can read the topology knows them.
 """
 
-from __future__ import annotations
-
 import json
 from functools import cache
 from typing import Final
@@ -30,7 +28,7 @@ def read_port_numbers(extra_keys: str) -> PortNumbers:
         return {}
     try:
         return _validator().validate_python(json.loads(extra_keys)[PORT_NUMBERS])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return {}
 
 

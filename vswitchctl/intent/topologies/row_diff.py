@@ -7,8 +7,6 @@ This module avoids the `Row` class of the ovs library for two reasons. That clas
 thousand rows. It also merely logs type errors instead of failing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from typing import Any

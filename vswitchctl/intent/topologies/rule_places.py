@@ -4,8 +4,6 @@ Sequence numbers start at 1. The priority and the cookie of a rule's flows deriv
 Inserting a rule therefore leaves the flows and counters of the existing rules unchanged.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher

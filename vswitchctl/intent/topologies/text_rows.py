@@ -3,8 +3,6 @@
 No replica contains the column `text`. A daemon selects the column from the server when it needs one text.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.drivers.processes.database_copy import transact

@@ -4,8 +4,6 @@ The rows and the patches of the history hold only what users wrote. A generation
 was stored by 0.13.0 or earlier, and gets them when it is read.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

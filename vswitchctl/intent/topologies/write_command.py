@@ -5,8 +5,6 @@ whenever its database rows change, even if only a line number differs. The `sour
 'file:line' at which each object is defined.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

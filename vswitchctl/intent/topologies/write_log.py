@@ -10,8 +10,6 @@ This has three effects:
   asking the cluster (`ovsdb_txn_propose_commit` in ovsdb/transaction.c of Open vSwitch).
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 from uuid import UUID, uuid4
 

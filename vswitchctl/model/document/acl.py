@@ -1,7 +1,5 @@
 """The models of access control list (ACL) rules, and of the groups that the rules refer to."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 

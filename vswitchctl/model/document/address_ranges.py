@@ -1,7 +1,5 @@
 """Parse IP address ranges such as '10.1.0.100-10.1.0.199', '10.1.0.100-199' and '10.1.0.128/25'."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network

@@ -1,7 +1,5 @@
 """The models of assertions, which state the traffic that must never pass or must always pass."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, Self
 

@@ -1,7 +1,5 @@
 """The types of a network's key `addresses`, which assigns addresses to joined VMs by their names."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final
 

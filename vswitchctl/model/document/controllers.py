@@ -1,7 +1,5 @@
 """The address and the OpenFlow versions of a user's OpenFlow controller."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection

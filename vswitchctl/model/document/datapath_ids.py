@@ -1,7 +1,5 @@
 """Read the datapath ID of a bridge, as a number or in the forms that OpenFlow tools print."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ The JSON Schema, the documentation and the version checks are derived from these
 docs/design/topology-keys.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

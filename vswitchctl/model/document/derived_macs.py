@@ -1,7 +1,5 @@
 """Derive stable MAC addresses for endpoints, gateways and next hops by hashing their names."""
 
-from __future__ import annotations
-
 import hashlib
 
 from vswitchctl.runtime.memo import function_cache

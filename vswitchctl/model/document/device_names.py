@@ -1,7 +1,5 @@
 """Names of the devices that vswitchctl creates."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """The models of a network's `dhcp` key, which configures DHCP, DNS and router advertisements."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any, Final, Literal
 

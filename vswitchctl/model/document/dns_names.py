@@ -1,7 +1,5 @@
 """Parse the DNS names and wildcards that an ACL rule can have as its peer."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import ip_network
 from typing import Annotated, Any

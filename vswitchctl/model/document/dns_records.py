@@ -1,7 +1,5 @@
 """The types of the key `dhcp.records`, which holds a network's own DNS records."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """The model of the key `emulate`, with which a link imitates a real one."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from typing import Annotated, Any, Final, Self

@@ -1,7 +1,5 @@
 """The models of hosts and static routes in the topology file."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from vswitchctl.model.document import patterns

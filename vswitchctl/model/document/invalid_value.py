@@ -1,7 +1,5 @@
 """The errors with which a validator refuses a value. The loader of a file builds its messages from them."""
 
-from __future__ import annotations
-
 
 class InvalidValue(ValueError):
     """`example` is a valid value, and `detail` is the error of a library, which a file's report omits."""

@@ -1,7 +1,5 @@
 """Parse and normalise the DHCP lease times in a topology file."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """The model of a link in the topology file, and helpers for the names of links and endpoints."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from pydantic import Field

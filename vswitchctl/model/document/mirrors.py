@@ -1,7 +1,5 @@
 """The model of a port mirror in the topology file."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import StrictBool

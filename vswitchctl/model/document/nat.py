@@ -1,7 +1,5 @@
 """The models of a router's NAT settings: address pools, floating IPs and port forwards."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import AddressValueError, IPv4Address, summarize_address_range
 from typing import Annotated, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Parse OVSDB server addresses in the syntax of ovsdb(7), and require TLS between hosts."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Literal, NamedTuple, cast

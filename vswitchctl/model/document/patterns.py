@@ -3,8 +3,6 @@
 vswitchctl's own validation may be stricter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The models of rate limits, storm control and DSCP marking in the topology file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Compare the versions of vswitchctl and of other programs."""
 
-from __future__ import annotations
-
 import re
 
 

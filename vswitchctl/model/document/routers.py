@@ -1,7 +1,5 @@
 """The models of routers and their static routes in the topology file."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import StrictBool

@@ -1,7 +1,5 @@
 """The model of the `sflow` section of the topology file."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Annotated, Final, NamedTuple

@@ -4,8 +4,6 @@ Subnets need a prefix length, so that they are not mistaken for single addresses
 checked less strictly, so that they still load after an upgrade.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping
@@ -61,7 +59,7 @@ def as_numbers(text: str) -> tuple[int, int] | None:
         return None
     try:
         packed = inet_pton(family, address)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if inet_ntop(family, packed) != address:  # The text is not canonical.
         return None

@@ -1,7 +1,5 @@
 """The top-level model of the topology file, which also adds implicit uplinks and VLAN interfaces."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, NamedTuple, Self

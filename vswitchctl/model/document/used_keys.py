@@ -1,7 +1,5 @@
 """Find the endpoints that a topology refers to, and the vswitchctl releases that it requires."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import cache
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The types of values that several sections of the topology file share, such as names and addresses."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import (

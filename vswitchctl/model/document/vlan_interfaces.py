@@ -3,8 +3,6 @@
 For a VM, the part before the dot is the MAC address of the NIC.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 

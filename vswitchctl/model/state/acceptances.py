@@ -1,7 +1,5 @@
 """An operator's acceptance of a warning, and the rule that decides which warnings it covers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from hashlib import sha256

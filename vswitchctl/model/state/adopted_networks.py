@@ -1,7 +1,5 @@
 """The facts that libvirt owns about an adopted network, and the input for that network's flows."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pydantic import BaseModel, ConfigDict

@@ -1,7 +1,5 @@
 """The observed state of a bond: its members, the active member and the LACP status."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 LACP_REMEDY: Final = (

@@ -1,7 +1,5 @@
 """Name the bridge and the ports of a bonded uplink."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.model.document.device_names import device_name

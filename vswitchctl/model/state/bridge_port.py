@@ -4,8 +4,6 @@ The text is saved in the device's ifalias, because the kernel forgets the settin
 bridge. For example, 'vlans=42:pu,43' means native VLAN 42 and tagged VLAN 43.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple

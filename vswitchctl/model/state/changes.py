@@ -1,7 +1,5 @@
 """The data types for planned changes to a host's resources, and for changes that failed."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any

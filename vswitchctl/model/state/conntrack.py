@@ -1,7 +1,5 @@
 """The data types for conntrack entries, and the bits that vswitchctl uses in the conntrack mark."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from ipaddress import IPv4Network, IPv6Network, ip_address
 from typing import Annotated, Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Snapshots of the port, flow and rule counters of a switch."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field

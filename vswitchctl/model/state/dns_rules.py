@@ -1,7 +1,5 @@
 """The data with which a host learns the addresses of the DNS names that ACL rules allow."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator

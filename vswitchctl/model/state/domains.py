@@ -1,7 +1,5 @@
 """The data types for the VMs, NICs and networks that libvirt reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """Describe a link, a tunnel or an uplink that has failed repeatedly."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.model.state.resources import PortKey

@@ -1,7 +1,5 @@
 """These types describe a host's own part in the election of gateways on physical LANs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """The input for the flows that apply a denial to a sender that NAT hides from the receiver."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from vswitchctl.model.state.owner import Owner

@@ -1,7 +1,5 @@
 """The data types for the holder of a number, such as a conntrack zone, a VLAN tag or a meter ID."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network, ip_network

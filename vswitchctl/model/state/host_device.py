@@ -1,7 +1,5 @@
 """The data types that describe how the host itself uses a network device, such as an uplink's NIC."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

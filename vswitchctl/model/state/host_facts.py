@@ -3,8 +3,6 @@
 If some information cannot be read, the field `unknown` gives the reason, and the related checks are skipped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -3,8 +3,6 @@
 An exit host forwards the traffic of a router with `through_host` to the outside.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The host's network configuration, from which `vswitchctl init` proposes an uplink and addresses."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 

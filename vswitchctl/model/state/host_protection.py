@@ -1,7 +1,5 @@
 """The data types for the filters that keep VM and namespace traffic out of the host's IP stack."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

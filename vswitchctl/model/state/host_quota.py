@@ -1,7 +1,5 @@
 """The quota of addresses that one host may assign to its VMs, unless it is a member of the cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple

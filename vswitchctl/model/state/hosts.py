@@ -1,7 +1,5 @@
 """The data types for registered hosts, and for API requests between the daemons of these hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

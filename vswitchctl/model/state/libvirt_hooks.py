@@ -1,7 +1,5 @@
 """The state of the libvirt hooks that protect the host while the daemon is not running."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The compiled data about links between bridges that may fail."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The state of a network device of the host."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from vswitchctl.model.document.placement import is_switch

@@ -1,7 +1,5 @@
 """These types say which of a host's links, tunnels and uplinks are unusable, and why."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

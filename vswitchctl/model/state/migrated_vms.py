@@ -1,7 +1,5 @@
 """The reports that hosts store about VMs and namespaces that migrate between hosts."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 CLUSTER: Final = ""

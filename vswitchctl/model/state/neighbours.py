@@ -1,7 +1,5 @@
 """Define what a router has learned about the machines in its networks."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

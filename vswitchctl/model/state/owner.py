@@ -1,7 +1,5 @@
 """Identify the topology object that owns a host resource, such as a port or a flow."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from vswitchctl.model.entity_id import EntityId, split_entity

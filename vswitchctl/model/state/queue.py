@@ -1,7 +1,5 @@
 """The data types for the desired QoS queues of a port."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The data type for IP addresses that wait for the return of a NIC."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """List the names that the resources of a host occupy, spelt like claims: 'dev:NAME' or 'netns:NAME'."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Describe the restarts of crashed processes, and detect processes that keep crashing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

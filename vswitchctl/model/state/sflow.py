@@ -1,7 +1,5 @@
 """The desired or observed sFlow settings of a bridge."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The data type for the queueing disciplines with which a veth device emulates a real link."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from vswitchctl.model.state.queue import rate_text

@@ -1,7 +1,5 @@
 """The health checks that a host runs for the targets of port forwards."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Define the keys that keep a stored topology working after a release has changed a default."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 

@@ -1,7 +1,5 @@
 """These types describe what the probes on a physical LAN have shown about the uplinks of its hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The warnings that a site has without any change, and an operator's acceptance of them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Final, Literal
 

@@ -1,7 +1,5 @@
 """API views of ACL rules with their counters, and of the ACL log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from itertools import chain

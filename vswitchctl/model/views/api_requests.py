@@ -1,7 +1,5 @@
 """The identity of the current API caller, and the limits and headers shared by the daemon and clients."""
 
-from __future__ import annotations
-
 import re
 from contextvars import ContextVar
 from typing import Final

@@ -1,7 +1,5 @@
 """The request that assigns addresses to a joined VM."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from vswitchctl.model.document.assigned_addresses import AssignedAddresses

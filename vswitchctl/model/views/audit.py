@@ -1,7 +1,5 @@
 """The API replies for audit mode: the recorded traffic of an interface, and the suggested ACL rules."""
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from pydantic import Field

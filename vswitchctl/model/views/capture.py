@@ -1,7 +1,5 @@
 """The requests and replies of packet captures."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from pydantic import ConfigDict, Field

@@ -1,7 +1,5 @@
 """The base classes of all API views, the sync status and the error reply."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated, Any, ClassVar, Self
 

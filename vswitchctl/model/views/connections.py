@@ -1,7 +1,5 @@
 """API views of conntrack entries, the MAC table (FDB), meters (rate limits) and queues."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

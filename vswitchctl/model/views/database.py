@@ -1,7 +1,5 @@
 """API responses that describe the topology database and its Raft cluster, such as the leader."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from pydantic import Field

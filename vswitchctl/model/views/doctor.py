@@ -1,7 +1,5 @@
 """API views of the results of `vswitchctl doctor`, which checks the setup of a host."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from pydantic import Field

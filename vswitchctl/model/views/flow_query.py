@@ -1,7 +1,5 @@
 """The parameters for filtering, sorting and paginating a list of OpenFlow flows."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

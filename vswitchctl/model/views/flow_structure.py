@@ -3,8 +3,6 @@
 The text is the source, so that the flows of a host with an older release get the same values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The API view of an OpenFlow flow."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field, PrivateAttr

@@ -4,8 +4,6 @@ The sync status says whether a host's configuration matches the topology. The he
 works. docs/design/health.md explains how the two are related.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import StrEnum
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """The API's answers about the traffic in the stored generations of a topology."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated, Literal, NamedTuple
 

@@ -1,7 +1,5 @@
 """The API view of a host's versions, settings and logs, for `vswitchctl doctor --bundle`."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from vswitchctl.model.views.common import View

@@ -1,7 +1,5 @@
 """The API's data models for the traffic that a change interrupts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 

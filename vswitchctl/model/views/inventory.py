@@ -1,7 +1,5 @@
 """API views of topologies, hosts, bridges, ports, links and tenants, with their sync status."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """The API view of a link that is held down for a rehearsal."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from pydantic import Field

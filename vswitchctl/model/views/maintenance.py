@@ -1,7 +1,5 @@
 """API views of the maintenance mode of a host."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

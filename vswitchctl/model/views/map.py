@@ -1,7 +1,5 @@
 """API views for drawing a network map: the nodes and links of all topologies, with their status."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from vswitchctl.model.views.common import Status, View

@@ -1,7 +1,5 @@
 """API views that the hosts of a cluster exchange about their connections."""
 
-from __future__ import annotations
-
 from pydantic import Field, IPvAnyAddress
 
 from vswitchctl.model.views.common import RequestBody, View

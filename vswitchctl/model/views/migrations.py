@@ -1,7 +1,5 @@
 """API views of a live migration: its steps, phases, outcome and downtime."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """API views of the health of hosts, nodes, networks and other objects."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from vswitchctl.model.health_parts import PARTS

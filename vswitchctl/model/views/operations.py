@@ -1,7 +1,5 @@
 """The API's progress reports for operations that apply, roll back or destroy a topology."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """The requests and replies of pings between endpoints."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, Self
 
 from pydantic import Field, model_validator

@@ -1,7 +1,5 @@
 """The API's data models for a plan, which previews a topology change and its effect on traffic."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, Final, Literal, Self
 

@@ -1,7 +1,5 @@
 """API views of probes, which are real packets that a host sends from the port of an endpoint."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from pydantic import Field

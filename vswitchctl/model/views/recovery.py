@@ -1,7 +1,5 @@
 """API views for the recovery of VMs after the death of a host."""
 
-from __future__ import annotations
-
 from pydantic import Field
 
 from vswitchctl.model.views.common import View

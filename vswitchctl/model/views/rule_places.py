@@ -1,7 +1,5 @@
 """API views that list the users of the ACLs, and say where a new rule belongs."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

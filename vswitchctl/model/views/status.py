@@ -1,7 +1,5 @@
 """The API's status summary for all hosts and topologies, with problems grouped by root cause."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

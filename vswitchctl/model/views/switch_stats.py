@@ -1,7 +1,5 @@
 """The API views of OpenFlow groups and port counters, and the flow filter of the routes under /stats."""
 
-from __future__ import annotations
-
 from pydantic import BaseModel, ConfigDict, Field
 
 from vswitchctl.model.views.common import OnHost, View

@@ -1,7 +1,5 @@
 """API views of the traffic rates of ports, ACL rules, tenants and bridges (top talkers)."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """The API requests and replies for reading and editing the text of a topology file."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, Self
 
 from pydantic import Field, StrictInt, model_validator

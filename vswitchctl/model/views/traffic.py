@@ -1,7 +1,5 @@
 """API views of the current traffic of a host, and of the traffic that a topology allows."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """The API's data models for `vswitchctl verify`, which compares actual and expected connectivity."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from pydantic import Field

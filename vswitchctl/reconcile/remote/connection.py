@@ -1,7 +1,5 @@
 """Create the drivers and the reconcile loop for a remote switch, which runs no vswitchctl daemon."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path

@@ -1,21 +1,15 @@
 """Merge the result of a host's reconcile pass with the results of its remote switches."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from vswitchctl.model.state.resources import DesiredState, ObservedOvs, OvsBridgeSpec, OvsState
 from vswitchctl.reconcile.passes import Outcome, Pass
 from vswitchctl.runtime.differences import only_keys
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-def _union(mappings: Iterable[Mapping[K, V]]) -> dict[K, V]:
+def _union[K, V](mappings: Iterable[Mapping[K, V]]) -> dict[K, V]:
     merged: dict[K, V] = {}
     for mapping in mappings:
         merged.update(mapping)

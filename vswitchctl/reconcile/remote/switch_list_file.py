@@ -3,8 +3,6 @@
 The file lets the daemon clean up a switch even if the daemon restarts while the switch is unreachable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Represents ranges of IP addresses as integers, and searches large sets of such ranges."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 from ipaddress import ip_network

@@ -1,7 +1,5 @@
 """Finds the subnet that contains an address, at a cost that does not depend on the number of subnets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_network
 

@@ -3,8 +3,6 @@
 Whether an assertion holds is decided in `reachability/`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

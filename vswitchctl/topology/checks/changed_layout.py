@@ -3,8 +3,6 @@
 This applies to the layout checks, which are the checks that do not read ACLs or groups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Check that the MTU of a network does not depend on where VMs join."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.concerns import concerning

@@ -3,8 +3,6 @@
 A reference is valid even if its VM does not exist yet.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 

@@ -1,7 +1,5 @@
 """Make the edits that a form asks for in the text of a topology file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Put the commas, line breaks and comments between the entries of a changed flow collection."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Edit a text with plain newlines, and give the result the line ends and the byte order mark of the file."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict, deque
 from typing import Final

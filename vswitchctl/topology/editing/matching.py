@@ -1,7 +1,5 @@
 """Recognize the items of a list in a changed version of that list."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict, deque
 from collections.abc import Hashable, Sequence

@@ -4,8 +4,6 @@ A YAML library that loads and dumps the data would reformat the whole file, so t
 positions. No comment is deleted. If its value goes away, the comment stays on a line of its own.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Hashable
 from typing import Any, NamedTuple

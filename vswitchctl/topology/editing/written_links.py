@@ -4,8 +4,6 @@ An *entry* is an item under `links` as the user wrote it. A *link* is always in 
 comes from an entry or from a short form such as a `bridge` key.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Any, NotRequired, TypedDict
 

@@ -4,8 +4,6 @@ Three values take part in each step. `written` is what the file says, `old` is w
 form, and `new` is what it must mean. None stands for a missing key.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from vswitchctl.model.document.assigned_addresses import normalise_entry

@@ -3,8 +3,6 @@
 The text must be valid for `read_yaml`, and each of its lines must end with a single newline character.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Format new values in the style of the YAML text that they are added to."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Defines the graph structure that the readers for networkx, GraphML and node-link JSON produce."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

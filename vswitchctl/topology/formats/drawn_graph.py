@@ -4,8 +4,6 @@ This module applies default attributes, and reports content that vswitchctl igno
 weights.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, Final
@@ -181,7 +179,7 @@ def _parse_weight(value: Any) -> float:
     """Convert an edge weight to a number. Return the usual default, 1, if it is missing or invalid."""
     try:
         return float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return 1.0
 
 

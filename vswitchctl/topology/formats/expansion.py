@@ -1,7 +1,5 @@
 """Limits how much a small file can grow when its aliases or default attributes are expanded."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 Files that define XML entities are rejected.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Mark the vertices of joined VMs in a graph, so that applying the graph does not declare these VMs."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ surrogate pairs, long keys and a colon on the line after its key. libyaml also a
 are not valid JSON.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from json.decoder import scanstring  # type: ignore[attr-defined]

@@ -3,8 +3,6 @@
 The recognized formats are containerlab and netlab (YAML), GNS3 and MiniEdit (JSON), and Mininet (Python).
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePath
 from typing import Any, Final, Literal

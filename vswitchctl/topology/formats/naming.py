@@ -1,7 +1,5 @@
 """Converts arbitrary text to short, unique ASCII names that are valid in a topology."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Reads a topology from the node-link JSON format of networkx."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge

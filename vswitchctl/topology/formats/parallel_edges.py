@@ -1,7 +1,5 @@
 """Turn the repeated edges between two bridges of a graph into parallel links."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

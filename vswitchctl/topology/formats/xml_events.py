@@ -1,7 +1,5 @@
 """Parses XML with expat, tracks line numbers, and rejects documents that could define XML entities."""
 
-from __future__ import annotations
-
 from typing import Final, NoReturn
 from xml.parsers import expat
 from xml.parsers.expat import errors
@@ -49,7 +47,7 @@ class XmlReader:
         except expat.ExpatError:
             self._report_error()
             return False
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             # pyexpat raises these for an encoding that it does not know, or that has multi-byte characters.
             if self.elements:
                 raise

@@ -1,7 +1,5 @@
 """Parses YAML text into PyYAML's events, and reports syntax errors in plain words."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

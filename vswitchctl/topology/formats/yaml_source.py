@@ -4,8 +4,6 @@ The reader rejects custom tags, ambiguous unquoted values, excessive aliases and
 PyYAML's event API to avoid recursion.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -108,9 +106,9 @@ def _to_plain_digits(text: str) -> str:
     return str(int(number)) if abs(number) < 10**15 and number == int(number) else ""
 
 
-_NO_KEY: Final = object()
+_NO_KEY = sentinel("_NO_KEY")
 """The key of a mapping while the parser waits for the next key."""
-_DROPPED: Final = object()
+_DROPPED = sentinel("_DROPPED")
 """Stands for an invalid key, whose value is discarded."""
 
 

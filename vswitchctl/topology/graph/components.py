@@ -1,14 +1,11 @@
 """Compute the connected components of a graph from a list of edges."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
-from typing import TypeVar
 
-T = TypeVar("T", bound=Hashable)
+lazy import networkx as nx
 
 
-def components(edges: Iterable[tuple[T, T]], nodes: Iterable[T] = ()) -> list[set[T]]:
+def components[T: Hashable](edges: Iterable[tuple[T, T]], nodes: Iterable[T] = ()) -> list[set[T]]:
     """Return the connected components of a graph, in the order in which their nodes first appear.
 
     A graph without edges is handled without networkx. A host with a single bridge thus avoids importing
@@ -17,8 +14,6 @@ def components(edges: Iterable[tuple[T, T]], nodes: Iterable[T] = ()) -> list[se
     edges = list(edges)
     if not edges:
         return [{node} for node in dict.fromkeys(nodes)]
-    import networkx as nx
-
     graph = nx.Graph()
     graph.add_nodes_from(nodes)
     graph.add_edges_from(edges)

@@ -3,8 +3,6 @@
 Every next hop is nearer to the destination, so no frame can loop, whichever hop each bridge chooses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from math import lcm
 from typing import NamedTuple

@@ -4,8 +4,6 @@ All hosts must agree on which links have failed, or broadcasts could loop. The h
 failures that are recorded in their shared database.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final

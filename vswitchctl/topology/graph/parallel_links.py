@@ -1,7 +1,5 @@
 """Merge the parallel links between two bridges into one edge, so that the paths are computed without them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

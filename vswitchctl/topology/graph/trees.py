@@ -1,16 +1,12 @@
 """Compute spanning trees and shortest paths in the graph of a network. `paths.py` states the rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import cache
-from typing import TYPE_CHECKING
+
+lazy import networkx as nx
 
 from vswitchctl.topology.graph.equal_paths import Routes
 from vswitchctl.topology.graph.physical_lans import is_lan, split_forest_at_lans
-
-if TYPE_CHECKING:
-    import networkx as nx
 
 
 @cache
@@ -20,8 +16,6 @@ def graph_type() -> type[nx.Graph]:
     Cycles would leak memory, because the daemon excludes the objects of a compiled topology from garbage
     collection. The class is created on first use to delay importing networkx.
     """
-    import networkx as nx
-
     views = nx.classes.reportviews
     return type(
         "Graph", (nx.Graph,), {"edges": property(views.EdgeView), "degree": property(views.DegreeView)}
@@ -57,8 +51,6 @@ def spanning_forest(graph: nx.Graph) -> nx.Graph:
         if is_lan(a) or is_lan(b):
             weight -= 1
         weighted.add_edge(a, b, cost=cost, weight=weight)
-    import networkx as nx
-
     return nx.minimum_spanning_tree(weighted, algorithm="kruskal")
 
 
@@ -78,8 +70,6 @@ def prune(forest: nx.Graph, attached: set[str]) -> nx.Graph:
 def has_transit_linux_bridges(tree: nx.Graph, graph: nx.Graph) -> bool:
     """Return whether the spanning tree uses Linux bridges for transit between Open vSwitch bridges."""
     linux = find_linux_bridges(graph, tree)
-    import networkx as nx
-
     groups = nx.connected_components(tree.subgraph(linux))
 
     def count_links_leaving(group: Iterable[str]) -> int:
@@ -108,8 +98,6 @@ def unicast_graph(graph: nx.Graph, tree: nx.Graph, forest: nx.Graph) -> nx.Graph
 
 def shortest_routes(paths: nx.Graph, destinations: Iterable[str]) -> Iterator[Routes]:
     """Yield the shortest paths to each destination."""
-    import networkx as nx
-
     for destination in destinations:
         yield Routes(destination, *nx.dijkstra_predecessor_and_distance(paths, destination, weight="cost"))
 

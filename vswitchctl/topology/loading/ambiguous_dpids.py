@@ -1,7 +1,5 @@
 """Warn about a datapath ID such as "10", which is decimal here but hexadecimal in Mininet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Decide whether an empty value that the models refuse counts as a missing key."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pydantic_core import PydanticUndefined

@@ -1,7 +1,5 @@
 """Translates each pydantic validation error to a readable message and a suggested fix."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Mapping

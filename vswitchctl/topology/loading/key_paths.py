@@ -1,7 +1,5 @@
 """Find the pydantic fields that define a key of a topology file, such as `networks.web.mtu`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import yaml

@@ -1,7 +1,5 @@
 """Loads a topology from dicts and lists, using a separate mapping for the source line numbers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

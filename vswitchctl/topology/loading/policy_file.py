@@ -3,8 +3,6 @@
 The file may contain a whole topology or only that ACL or group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path as FilePath
 from typing import Any, Final, Literal

@@ -4,8 +4,6 @@ Without conntrack, the switch sees the port or the ICMP type 0 in every fragment
 rule_dpif_lookup_from_table in ofproto/ofproto-dpif.c.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from vswitchctl.model.document.acl import Rule

@@ -1,7 +1,5 @@
 """Find the source addresses that port security leaves to an interface without an address of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Address, summarize_address_range
 from typing import Final, NamedTuple

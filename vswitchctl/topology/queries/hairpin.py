@@ -1,7 +1,5 @@
 """Query the denials that must hold although NAT hides the sender. See docs/design/acls.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

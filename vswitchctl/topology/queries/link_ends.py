@@ -1,7 +1,5 @@
 """Find the link of an endpoint without reading all links."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

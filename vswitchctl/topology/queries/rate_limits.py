@@ -1,7 +1,5 @@
 """Find the interface whose QoS profile limits the traffic of a VLAN interface."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from vswitchctl.model.derived import derived

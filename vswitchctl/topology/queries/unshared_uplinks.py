@@ -1,7 +1,5 @@
 """Find the uplinks whose NICs the file does not leave to the host."""
 
-from __future__ import annotations
-
 from vswitchctl.model.derived import derived
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import Uplink

@@ -1,7 +1,5 @@
 """Find the networks from which packets can leave the topology."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.model.derived import GRAPH, derived

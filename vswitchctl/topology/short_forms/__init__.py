@@ -4,8 +4,6 @@ This step runs before validation, which accepts only the full syntax. It works o
 value in place would also change its YAML aliases. Generated values keep the shorthand's line number.
 """
 
-from __future__ import annotations
-
 from vswitchctl.topology.loading.marked_data import MarkedDict
 from vswitchctl.topology.short_forms.bridge_keys import expand_bridge_keys, take_bridge_keys
 from vswitchctl.topology.short_forms.expansion import Expansion

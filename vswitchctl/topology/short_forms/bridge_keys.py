@@ -1,7 +1,5 @@
 """Expands `bridge: NAME` on a node or an interface into a link."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field

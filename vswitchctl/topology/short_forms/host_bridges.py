@@ -3,8 +3,6 @@
 The node is linked to one bridge on each listed host. Missing bridges are added.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Give the interfaces of a host port an ACL if the file names none, so that the host is closed by default."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark

@@ -1,7 +1,5 @@
 """Expand shorthand such as `hosts: [hv1, hv2]` and `tenants: [shop, lab]` into mappings."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from vswitchctl.topology.loading.error_messages import kind_of

@@ -3,8 +3,6 @@
 The schema is generated from the model, which does not include the shorthand syntax.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from vswitchctl.model.document import patterns

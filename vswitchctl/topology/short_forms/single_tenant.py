@@ -1,7 +1,5 @@
 """Adds the `tenant` keys that a file with one tenant may leave out."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from vswitchctl.topology.loading.empty_values import is_empty

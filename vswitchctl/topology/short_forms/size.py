@@ -1,7 +1,5 @@
 """Checks that a topology still fits the file size limits after its shorthand syntax is expanded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from vswitchctl.topology.loading.marked_data import (

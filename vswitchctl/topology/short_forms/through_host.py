@@ -1,7 +1,5 @@
 """Expand a router's key `through_host` into a transit network, an uplink and default routes."""
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network, ip_network

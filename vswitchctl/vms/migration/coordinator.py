@@ -5,8 +5,6 @@ then informs the other hosts, sends RARP for VMs that have arrived, and updates 
 second thread copies the conntrack entries (see `vms/migration/incoming_connections.py`).
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass, field

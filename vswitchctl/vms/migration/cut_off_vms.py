@@ -1,7 +1,5 @@
 """Name the running VMs that a fault of their host has cut off, whichever tool has put them there."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

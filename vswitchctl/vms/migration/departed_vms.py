@@ -1,7 +1,5 @@
 """Record the downtime and the cleanup time of the VMs that migrate away from this host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

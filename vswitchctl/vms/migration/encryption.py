@@ -4,10 +4,8 @@ The default is a tunnel through the connection between the libvirt daemons, beca
 certificates or ports. If that tunnel is impossible or would not encrypt, QEMU uses TLS itself.
 """
 
-from __future__ import annotations
-
 import re
-from typing import Final, TypeVar
+from typing import Final
 
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.errors import UserError
@@ -15,8 +13,6 @@ from vswitchctl.model.state.domains import Transport
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.inventory import HostView
 from vswitchctl.model.views.vms import MigrationRequest, MigrationWay
-
-AnyWay = TypeVar("AnyWay", bound=MigrationWay)
 
 _ENCRYPTED_URI: Final = re.compile(r"qemu(\+(tls|ssh|libssh|libssh2))?://[^/]", re.IGNORECASE)
 """A URI with a host and without a transport means TLS (https://libvirt.org/uri.html)."""
@@ -33,7 +29,7 @@ def ask_transport(peers: Peers, host: str) -> Transport:
     return HostView.model_validate_json(line).libvirt
 
 
-def with_encryption(way: AnyWay, *, is_connection_encrypted: bool) -> AnyWay:
+def with_encryption[AnyWay: MigrationWay](way: AnyWay, *, is_connection_encrypted: bool) -> AnyWay:
     """Return the options with `tunnelled` or `tls`, unless they ask for plain text.
 
     Raises UserError if the given options would send plain text without asking for it.

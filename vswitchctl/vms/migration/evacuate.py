@@ -1,7 +1,5 @@
 """Evacuate (drain) a host by migrating all of its VMs and movable namespaces, a few at a time."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

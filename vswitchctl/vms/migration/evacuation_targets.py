@@ -1,7 +1,5 @@
 """Choose the destination host of each VM and namespace in an evacuation."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Set
 

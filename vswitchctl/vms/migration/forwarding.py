@@ -1,7 +1,5 @@
 """Start and abort the migrations of another host, by sending the request to that host's daemon."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Generator, Iterator
 from contextlib import closing, contextmanager
@@ -26,8 +24,7 @@ from vswitchctl.model.views.vms import (
     MigrationWay,
 )
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.vms.migration.encryption import AnyWay, ask_transport, is_encrypted, with_encryption
-from vswitchctl.vms.migration.result import Progress
+from vswitchctl.vms.migration.encryption import ask_transport, is_encrypted, with_encryption
 
 PROGRESS_TIMEOUT: Final = scaled(300.0)
 """The seconds to wait for the next progress report. TCP keepalives detect a dead host much sooner."""
@@ -96,7 +93,7 @@ class RemoteMigrations:
         with self._send("DELETE", EVACUATION_PATH) as response:
             response.read()
 
-    def _spell_out_encryption(
+    def _spell_out_encryption[AnyWay: MigrationWay](
         self, way: AnyWay, destinations: Collection[str], uri: str | None = None
     ) -> AnyWay:
         """Allowance for 0.13.0: its daemon sends plain text unless the request names the encryption."""
@@ -117,7 +114,9 @@ class RemoteMigrations:
         except Unreachable:
             return True
 
-    def _follow(self, path: str, request: MigrationWay, view: type[Progress]) -> Generator[Progress]:
+    def _follow[Progress: MigrationProgress](
+        self, path: str, request: MigrationWay, view: type[Progress]
+    ) -> Generator[Progress]:
         with self._send("POST", path, request.model_dump_json(exclude_defaults=True).encode()) as response:
             for line in response.iter_lines():
                 yield view.model_validate_json(line)

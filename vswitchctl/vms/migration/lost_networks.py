@@ -1,7 +1,5 @@
 """Derive from a host's health which networks its VMs cannot use beyond that host."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Refuse a migration that would lower the MTU of running VMs, whose large packets would then be lost."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vswitchctl.compiler.vm_nics import running_nics, with_mtus

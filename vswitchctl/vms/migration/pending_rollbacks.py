@@ -1,7 +1,5 @@
 """Check whether the automatic rollback of an unconfirmed change would take a destination away."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from vswitchctl.model.state.intent import Stored, Unconfirmed

@@ -24,8 +24,6 @@ The reports depend only on the observed state, regardless of which tool started 
 was down therefore has no unfinished steps to resume or clean up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from enum import Enum

@@ -3,8 +3,6 @@
 Progress is inferred from the VM's current state, so recording can continue after a daemon restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from vswitchctl.model.state.migrated_vms import Move

@@ -5,8 +5,6 @@ There are two cases:
 - The cluster has assigned a plugged VM to another host, because this host seemed to be dead.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

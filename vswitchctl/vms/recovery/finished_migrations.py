@@ -4,8 +4,6 @@ A seal is the cluster's own record of a host's handover of a VM. `intent/joined_
 purpose.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Set
 from typing import Final

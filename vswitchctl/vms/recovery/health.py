@@ -1,7 +1,5 @@
 """Report the VMs that are unplugged because they run on another host too."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

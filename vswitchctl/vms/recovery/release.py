@@ -1,7 +1,5 @@
 """Release the NICs of a VM that was lost with its host, so that a new VM can use their addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from vswitchctl.errors import Conflict, NotFound

@@ -1,7 +1,5 @@
 """Assemble the recovery feature, whose API calls and background workers share their observations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.cluster.daemons.peers import Peers

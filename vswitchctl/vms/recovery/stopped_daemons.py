@@ -4,8 +4,6 @@ The claim of the VM's new host proves nothing. A member therefore asks the old h
 connection that migrations use.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection
 from concurrent.futures import Future

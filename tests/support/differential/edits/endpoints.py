@@ -1,7 +1,5 @@
 """Add, remove, move and renumber endpoints, and edit their routes and their interfaces."""
 
-from __future__ import annotations
-
 from tests.support.differential.addresses import EXTERNAL_NAMESPACE, ROUTED_PREFIXES
 from tests.support.differential.draft import Draft, list_interfaces, toggle
 

@@ -1,7 +1,5 @@
 """Assign addresses to absent VMs, and give networks DNS records. Neither may change the fate of a packet."""
 
-from __future__ import annotations
-
 from tests.support.differential.addresses import CLIENTS
 from tests.support.differential.draft import Document, Draft
 

@@ -1,7 +1,5 @@
 """Edit the ACLs, their groups and port security."""
 
-from __future__ import annotations
-
 from tests.support.differential.addresses import CLIENTS, PEER_PREFIXES, PORT_RANGES
 from tests.support.differential.draft import Document, Draft, toggle
 

@@ -1,7 +1,5 @@
 """Edit the routers: their NAT, their routes, their networks and their ways out."""
 
-from __future__ import annotations
-
 from tests.support.differential.addresses import (
     BRANCH_SUBNET,
     HOST_ADDRESSES,

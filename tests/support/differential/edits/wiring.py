@@ -1,7 +1,5 @@
 """Edit the links, the uplinks and the bridges that are not managed like the others."""
 
-from __future__ import annotations
-
 from tests.support.differential.addresses import CONTROLLER_SOCKET
 from tests.support.differential.draft import Draft, toggle
 

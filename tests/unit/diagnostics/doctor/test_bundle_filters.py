@@ -1,7 +1,5 @@
 """What a bundle takes from the logs and the settings, and how it keeps to its size."""
 
-from __future__ import annotations
-
 import json
 import logging
 import sys

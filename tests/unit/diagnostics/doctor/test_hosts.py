@@ -1,7 +1,5 @@
 """What only shows where hosts are compared: they follow two databases, or their clocks disagree."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.releases import PREVIOUS_RELEASE

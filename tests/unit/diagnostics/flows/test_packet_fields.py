@@ -1,7 +1,5 @@
 """Headers of packets as people write them, and as Open vSwitch takes them."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.diagnostics.flows.packet_fields import (

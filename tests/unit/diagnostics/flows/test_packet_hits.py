@@ -1,7 +1,5 @@
 """What a packet hits: held against a look-up of whole packets, of which the question does not name all."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from hypothesis import given

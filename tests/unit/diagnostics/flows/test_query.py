@@ -1,7 +1,5 @@
 """Queries over the compiled flows of an example: which they find, how they show them, in what order."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

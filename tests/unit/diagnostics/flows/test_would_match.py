@@ -1,7 +1,5 @@
 """What would match: against the encoder's own bytes, and against every flow of a packet drawn at random."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """After a change, only the probes that it may have affected are repeated."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import replace

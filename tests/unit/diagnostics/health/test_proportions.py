@@ -1,7 +1,5 @@
 """The totals of `status`, the order of its problems, and `status NAME`."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A listing does not wait again for a part that is known to be silent, whereas `status` does."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

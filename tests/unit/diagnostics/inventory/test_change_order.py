@@ -1,7 +1,5 @@
 """A plan lists its changes in the same order in every run."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from vswitchctl.diagnostics.inventory.views import meter_changes

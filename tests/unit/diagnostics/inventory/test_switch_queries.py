@@ -1,7 +1,5 @@
 """Which connections and MACs a query is about, over a compiled topology and what a switch tells of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The parser of a probe recognises its own frames, and survives whatever a guest sends."""
 
-from __future__ import annotations
-
 import select
 import socket
 from ipaddress import ip_address

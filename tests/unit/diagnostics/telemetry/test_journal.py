@@ -1,7 +1,5 @@
 """The journal: numbers, what is kept, what who falls behind is told, and what a filter lets through."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

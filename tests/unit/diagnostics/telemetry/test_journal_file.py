@@ -1,7 +1,5 @@
 """Events survive a restart, a crash and a full disk."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.telemetry.journal_file import JournalFile, saved_journal
 from vswitchctl.model.views.events import EventKind, NewEvent
 

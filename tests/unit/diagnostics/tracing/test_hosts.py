@@ -1,7 +1,5 @@
 """What a trace knows of other hosts, and what it may ask of their switches."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

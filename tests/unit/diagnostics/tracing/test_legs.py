@@ -1,7 +1,5 @@
 """The first lost packet decides a conversation, and a success needs a reply or a reason."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Which dropped packets are shown, how often, and what Open vSwitch is asked to leave out."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Packets of traces: what is given, and what is taken for granted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The limit on trace commands ends a loop, but not a large flood."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """`verify` says about the endpoints of a user's controller only what the managed bridges decide."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints

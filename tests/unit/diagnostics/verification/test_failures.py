@@ -1,7 +1,5 @@
 """What `validate --failures` lists, and when a plan warns that a redundancy is removed."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a host reports about its bridges decides whether isolation can be proven."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.diagnostics.verification.unknowns import find_unknowns

@@ -1,7 +1,5 @@
 """The log of ACLs: which packets make lines, how many, and what they say."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A plan names the rules that it removes or narrows, and adds up their hits on all hosts."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Rules as the API shows them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A reply that breaks off is a fault of the other host, after which the copy is tried again."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import httpx

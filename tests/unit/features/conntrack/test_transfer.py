@@ -1,7 +1,5 @@
 """A host sends the connections of a zone only to a host that expects the same holder."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

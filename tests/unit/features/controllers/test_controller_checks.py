@@ -1,7 +1,5 @@
 """A bridge with a user's controller refuses what would need the flows of vswitchctl."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from contextvars import copy_context
 from functools import partial

@@ -1,7 +1,5 @@
 """The relay reads and writes the versions of an OpenFlow hello as Open vSwitch does."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """DHCP and DNS of a network: which addresses and names it serves, and what is refused."""
 
-from __future__ import annotations
-
 import re
 import signal
 import time

@@ -1,7 +1,5 @@
 """Which DNS records a file may have, and what dnsmasq is told about them."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.compiled_parts import compile_services

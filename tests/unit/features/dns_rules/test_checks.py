@@ -1,7 +1,5 @@
 """What a file may say about DNS names."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.model.document.used_keys import required_releases

@@ -1,7 +1,5 @@
 """The answers that the keeper remembers."""
 
-from __future__ import annotations
-
 import time
 from ipaddress import ip_address, ip_network
 

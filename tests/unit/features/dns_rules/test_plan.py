@@ -1,7 +1,5 @@
 """A plan says when a network starts or stops refusing names, and a bare wildcard gets a clear message."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from vswitchctl.features.dns_rules.plan import warn_about_refused_names

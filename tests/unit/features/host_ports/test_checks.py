@@ -1,7 +1,5 @@
 """A host port is closed by default, and its mistakes are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.model.document.used_keys import required_releases

@@ -1,7 +1,5 @@
 """All hosts agree on a gateway's host whatever their standings are, and a restart forgets no standing."""
 
-from __future__ import annotations
-
 import json
 from itertools import product
 from pathlib import Path

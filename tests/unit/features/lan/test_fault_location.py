@@ -1,7 +1,5 @@
 """The hosts of a LAN blame an uplink only if the evidence leaves no other place for the fault."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A loop outside differs from a second machine by a frame that comes back."""
 
-from __future__ import annotations
-
 from tests.support.samples.learned_macs import INTENT, MAC, seen
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents

@@ -1,7 +1,5 @@
 """One rule tells a gateway host that it has lost a network, whether a VLAN or tunnels carry that network."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A next hop gets an ARP probe only if nothing else can show that it replies."""
 
-from __future__ import annotations
-
 from vswitchctl.features.lan.next_hop_checks import NextHopChecks
 
 HOP = "wan", bytes([198, 51, 100, 1])

@@ -1,7 +1,5 @@
 """What a host has learned about its peers while it was cut off never makes it take a gateway."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import permutations
 

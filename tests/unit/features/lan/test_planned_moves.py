@@ -1,7 +1,5 @@
 """A plan announces that a gateway moves to a new host only if the present host can reach that host."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

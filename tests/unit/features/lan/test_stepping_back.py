@@ -1,7 +1,5 @@
 """A host leaves the gateways that it cannot serve, and does not take them back while it has the fault."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Where a frame comes in again that one host sends to a physical LAN."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.paths import TOPOLOGIES

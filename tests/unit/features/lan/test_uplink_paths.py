@@ -1,7 +1,5 @@
 """The paths avoid an uplink in single networks, and hosts with different views of that form no loop."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 
 import networkx as nx

@@ -1,7 +1,5 @@
 """The key `addresses` gives joined NICs their addresses by the names of their VMs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.simulation.compiled import allocated

@@ -1,7 +1,5 @@
 """A network can leave the addresses of its joined VMs to another DHCP server."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.reachability.check import decide_assertions

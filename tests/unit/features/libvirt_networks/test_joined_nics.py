@@ -1,7 +1,5 @@
 """Members of networks as nodes of their topology, and which NICs of a host are members."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

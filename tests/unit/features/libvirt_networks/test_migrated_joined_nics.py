@@ -1,7 +1,5 @@
 """A VM that joined by name keeps its address through migrations, and ends up on the host that has it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from itertools import pairwise

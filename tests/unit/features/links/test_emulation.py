@@ -1,7 +1,5 @@
 """The key `emulate`: its values, where it is refused, and what plans, assertions and traces make of it."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """`link down` finds a link by the names of its ends, or says what is wrong with them."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.errors import VswitchctlError

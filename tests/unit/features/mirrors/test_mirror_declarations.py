@@ -1,7 +1,5 @@
 """Mirrors that cannot work are refused, and paths that break later are reported."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """The isolation report of `verify` for tenants that have a mirror between them."""
 
-from __future__ import annotations
-
 from tests.support.scenarios.mirrors import write_topology
 from tests.support.simulation.compiled import allocated
 from vswitchctl.cli.verify_text import isolation_lines

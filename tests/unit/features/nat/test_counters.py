@@ -1,7 +1,5 @@
 """What switches count of NAT: by router and kind, and ports that are all in use."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from tests.support.samples.nat_pool import POOL

@@ -1,7 +1,5 @@
 """The FTP and TFTP helpers follow the setting, the release of Open vSwitch and the kernel's modules."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The source addresses that a router with NAT refuses from outside."""
 
-from __future__ import annotations
-
 import re
 from ipaddress import IPv4Network, ip_address
 

@@ -1,7 +1,5 @@
 """When a host copies translated connections, and from which other one."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Find the addresses of a topology that a host already uses."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.features.nat.plan import find_taken_addresses

@@ -1,7 +1,5 @@
 """A floating IP or a port forward can lead to a virtual IP."""
 
-from __future__ import annotations
-
 import pytest
 
 from vswitchctl.model.document.used_keys import required_releases

@@ -1,7 +1,5 @@
 """Which MACs that switches learned or refused are a second machine's, and how often that is an event."""
 
-from __future__ import annotations
-
 from tests.support.samples.learned_macs import INTENT, MAC, seen
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.telemetry.fault_events import FaultEvents

@@ -1,7 +1,5 @@
 """Namespaces with an address of /32 or /128: the gateway alone is on the link."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

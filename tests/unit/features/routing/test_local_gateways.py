@@ -1,7 +1,5 @@
 """When a host announces the gateways of a shared LAN to its endpoints."""
 
-from __future__ import annotations
-
 from vswitchctl.features.routing.local_gateways import LocalGateways
 from vswitchctl.model.state.resources import DesiredState, SharedGateway
 from vswitchctl.reconcile.passes import Pass

@@ -1,7 +1,5 @@
 """The probes of one bridge do not depend on the OpenFlow session of another."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from types import SimpleNamespace
 

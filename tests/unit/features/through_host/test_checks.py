@@ -1,7 +1,5 @@
 """The key `through_host` expands into ordinary objects, and its mistakes are refused at the user's line."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

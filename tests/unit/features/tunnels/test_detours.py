@@ -1,7 +1,5 @@
 """A failed tunnel has a detour only if other bridges reach both of its ends."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

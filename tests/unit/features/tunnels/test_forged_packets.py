@@ -1,7 +1,5 @@
 """Which bridges drop what their host would decapsulate: `tests/multihost/test_forged_tunnels.py` sends it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

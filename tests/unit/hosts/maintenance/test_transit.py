@@ -1,7 +1,5 @@
 """The traffic of other hosts that needs a host, and whether its absence is therefore a problem."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Check the choice of members and the steps of a CA rotation."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

@@ -1,7 +1,5 @@
 """Check the tokens, names and settings that the `cluster` commands read and write."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A host is dead only if more than half of all members report that they see no sign of life."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """The edits of a form change only their own lines of a topology file."""
 
-from __future__ import annotations
-
 import difflib
 
 import pytest

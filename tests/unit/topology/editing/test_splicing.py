@@ -1,7 +1,5 @@
 """New data is written into a YAML text, and all other text stays as it is."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """Which host announces a guest to physical switches, and when: at the hand-over, and back after a failure."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

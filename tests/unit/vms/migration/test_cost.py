@@ -4,8 +4,6 @@ A switch-over is compiled during the VM's downtime. Work is counted in calls of 
 the machine changes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

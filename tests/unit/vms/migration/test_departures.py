@@ -1,7 +1,5 @@
 """What a host keeps of guests that left it."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

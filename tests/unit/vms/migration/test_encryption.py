@@ -1,7 +1,5 @@
 """Every combination of options either encrypts, asks for plain text, or is refused."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Where guests of an evacuated host go."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When a VM pauses to migrate away, its handover goes first, and no worker misses a change."""
 
-from __future__ import annotations
-
 import threading
 from queue import Queue
 

@@ -1,7 +1,5 @@
 """Each host compiles a switch-over in advance, and uses the result only if it is still correct."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

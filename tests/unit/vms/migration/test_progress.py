@@ -1,7 +1,5 @@
 """The reported progress of a live migration: while libvirt runs it, and at its end."""
 
-from __future__ import annotations
-
 from threading import Event
 from typing import Any
 

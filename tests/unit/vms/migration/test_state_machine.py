@@ -1,7 +1,5 @@
 """Whatever hosts see, and in whichever order: a guest is at one host, and ends up where it runs."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from hypothesis import given

@@ -3,8 +3,6 @@
 Each function takes a line, and returns the part of it that is safe, or None.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final
@@ -67,7 +65,7 @@ def _from_json(line: str) -> str | None:
     try:
         record = json.loads(line)
         text = "{time} {level} {logger}: {message}".format_map(record)
-    except (ValueError, KeyError, RecursionError):
+    except ValueError, KeyError, RecursionError:
         return None
     safe_text = from_daemon(text.replace("\n", " ").lstrip("{"))
     if safe_text is None:

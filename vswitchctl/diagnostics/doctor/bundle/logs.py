@@ -1,7 +1,5 @@
 """Read the latest lines of this host's logs for a bundle."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ This is the second line of defence, for a secret that a user has typed in the wr
 a bundle takes only listed routes, settings and kinds of log lines.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Describe this host's versions, settings and logs, with or without a running daemon."""
 
-from __future__ import annotations
-
 import platform
 import threading
 from typing import Final

@@ -1,7 +1,5 @@
 """Give one trace the flows of the local bridges that have a controller, and the records of their apps."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Find out whether a path depends on something that the trace has only assumed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from vswitchctl.diagnostics.flows.would_match import oxm_fields

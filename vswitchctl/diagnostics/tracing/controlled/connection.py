@@ -3,8 +3,6 @@
 The managed bridges treat the packets of a connection alike, but a controller's flows need not.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Name what an app has sent beside the flows that a packet matches, as far as it concerns the packet."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Find what an app did with the latest real packet that was like the traced one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from typing import NamedTuple

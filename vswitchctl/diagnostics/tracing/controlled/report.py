@@ -1,10 +1,10 @@
 """Explain what the flows of a user's controller do with a traced packet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
+
+lazy import networkx as nx
 
 from vswitchctl.diagnostics.tracing.controlled.apps import PACKET_OUT
 from vswitchctl.diagnostics.tracing.controlled.assumptions import list_conditions
@@ -215,8 +215,6 @@ def _list_troubles(hosts: Hosts, bridge: str) -> list[str]:
 
 def _find_wired_loop(hosts: Hosts, bridge: str) -> list[str]:
     """Return the bridges of a loop that a flood from this one can reach."""
-    import networkx as nx
-
     topology = hosts.names.topology(hosts.names.bridge(bridge).owner.topology).topology
     bridges = controlled_bridges(topology)
     graph: nx.MultiGraph = nx.MultiGraph(

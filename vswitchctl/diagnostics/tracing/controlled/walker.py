@@ -1,7 +1,5 @@
 """Follow every copy of a packet through the bridges of a user's controller."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from contextlib import suppress

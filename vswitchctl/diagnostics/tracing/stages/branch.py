@@ -1,7 +1,5 @@
 """Extract a single path from a packet trace that branches, for example because of flooding."""
 
-from __future__ import annotations
-
 import re
 
 from vswitchctl.diagnostics.tracing.walk import Walk

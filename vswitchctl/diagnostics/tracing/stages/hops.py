@@ -1,7 +1,5 @@
 """Assign each flow of a traced path to one of the stages of the path."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from vswitchctl.diagnostics.tracing.walk import Walk

@@ -1,7 +1,5 @@
 """Describe the headers of a traced packet in plain words."""
 
-from __future__ import annotations
-
 from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.packet import Packet
 

@@ -1,7 +1,5 @@
 """Represent sets of names as the bits of integers, so that thousands of failures can be evaluated quickly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import reduce
 from itertools import compress

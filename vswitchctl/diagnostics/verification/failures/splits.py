@@ -1,7 +1,5 @@
 """Find the pieces into which a graph falls without some of its vertices."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Mapping
 
 import networkx as nx

@@ -1,7 +1,5 @@
 """Create, correct and delete the WireGuard device, with its ingress filter and its routes."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import socket

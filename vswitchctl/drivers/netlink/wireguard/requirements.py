@@ -1,7 +1,5 @@
 """Check that the kernel of this host can carry encrypted tunnels."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing, suppress
 

@@ -1,7 +1,5 @@
 """Read and write the keys and peers of the WireGuard device (include/uapi/linux/wireguard.h of Linux)."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Read the output of iptables-save, because nft shows neither multiport's ports nor the legacy backend."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Read the native rules of nftables. The format is in libnftables-json(5)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One rule of nftables or iptables, in a form that is common to both."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Follow a packet's ways through the chains, to the rules that change its destination."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from operator import attrgetter
 

@@ -4,8 +4,6 @@ Conntrack cannot relate a unicast reply to a multicast request, so the reply cou
 client's random port. RTP and some RPC services also negotiate a new port for each use.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Validate the key `audit` of interfaces and port groups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from vswitchctl.topology.checks.subject import Issue, Subject, placed_interfaces

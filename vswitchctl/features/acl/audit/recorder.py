@@ -1,7 +1,5 @@
 """Copy the entries that the bridges of this host have learned into the stored audit records."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

@@ -1,7 +1,5 @@
 """Accumulate the counters of learned flows in a record, and store each interface's record in a file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each host keeps the traffic that it has seen, also after the VM has migrated to another host.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path

@@ -3,8 +3,6 @@
 The models are not validated, because Mininet allows names and addresses that a file must not have.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """Find the bridges and the hosts of a running Mininet."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

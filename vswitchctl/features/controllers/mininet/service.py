@@ -1,7 +1,5 @@
 """Answer a trace or a flow query with the usual services, but from the lab that Mininet runs now."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,8 +1,8 @@
 """Find the paths on which the replies of targets return to the probing bridges."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
+
+lazy import networkx as nx
 
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan
 from vswitchctl.topology.graph.paths import Hop
@@ -30,8 +30,6 @@ def _reverse_paths(plan: ForwardingPlan, network: str, prober: str) -> Mapping[H
     links = {(switch, hop) for (switch, _), hop in plan.paths[network].next_hop.items()}
     if not links:
         return {}
-    import networkx as nx  # A topology with one bridge never imports networkx, because the import is slow.
-
     graph = nx.Graph()
     graph.add_node(prober)
     graph.add_edges_from(sorted({*links, *plan.links.lans.get(network, {}).items()}))

@@ -1,7 +1,5 @@
 """Run the health checks of this host, and tell the reconcile loop which targets have failed."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Mapping

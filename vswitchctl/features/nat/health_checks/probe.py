@@ -4,8 +4,6 @@ The target is not trusted. A probe has a deadline and a size limit, follows no r
 target's reply in its result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

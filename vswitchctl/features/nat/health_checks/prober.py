@@ -1,7 +1,5 @@
 """Send the probes of all targets concurrently from one thread."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

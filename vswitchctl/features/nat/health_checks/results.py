@@ -1,7 +1,5 @@
 """Decide from the results of probes whether a target has failed, and save the failures for a restart."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple

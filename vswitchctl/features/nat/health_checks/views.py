@@ -1,7 +1,5 @@
 """Add the results of the health checks to the API views of port forwards."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Exchange WireGuard keys through the database, and keep the WireGuard device configured."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Store this host's private WireGuard key and the public keys of its peers on the host's disk."""
 
-from __future__ import annotations
-
 import logging
 import re
 from base64 import b64decode, b64encode

@@ -1,7 +1,5 @@
 """Choose the WireGuard peers of a host from its topologies and from the published keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

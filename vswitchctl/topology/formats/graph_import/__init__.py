@@ -8,8 +8,6 @@ the `conversion` module turns into a topology. All readers follow these conventi
 - A link between more than two nodes is stored as a hyperedge.
 """
 
-from __future__ import annotations
-
 from vswitchctl.topology.formats.graph_import.conversion import Imported, import_graph
 
 __all__ = ["Imported", "import_graph"]

@@ -1,7 +1,5 @@
 """Converts the attributes of imported nodes and links to vswitchctl's node and link settings."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Reads containerlab's topology files (https://containerlab.dev/manual/topo-def-file/)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Converts a graph from another program to a topology."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

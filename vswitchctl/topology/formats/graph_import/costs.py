@@ -1,7 +1,5 @@
 """Derives link costs from the costs, weights or link speeds in an imported graph."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Any, Final
@@ -58,7 +56,7 @@ def _parse_positive_number(value: Any) -> float:
     """Convert the value to a finite positive number, or return 0 if that is not possible."""
     try:
         number = float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return 0.0
     return number if math.isfinite(number) and number > 0 else 0.0
 

@@ -1,7 +1,5 @@
 """Recover the order in which the edges of some vertices were added to a networkx graph."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable
 from itertools import pairwise
 from typing import Any

@@ -3,8 +3,6 @@
 A valid link joins exactly two nodes, has no duplicate, and does not join two end hosts directly.
 """
 
-from __future__ import annotations
-
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge
 from vswitchctl.topology.formats.graph_import.costs import scale_to_integer_costs
 from vswitchctl.topology.formats.graph_import.hosts import is_endpoint

@@ -3,8 +3,6 @@
 Files that define XML entities are rejected.
 """
 
-from __future__ import annotations
-
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source

@@ -1,7 +1,5 @@
 """Reads GML (Graph Modelling Language) files with the parser of networkx."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

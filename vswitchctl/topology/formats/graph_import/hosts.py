@@ -1,7 +1,5 @@
 """Finds the end hosts in an imported graph, and adds their missing interfaces and networks."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the JSON graph formats of networkx, D3, Cytoscape, vis.js and Graphology, and JSON Graph Format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Derives the names of imported nodes from their display labels."""
 
-from __future__ import annotations
-
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph
 from vswitchctl.topology.formats.drawn_graph import GENERATED_ID

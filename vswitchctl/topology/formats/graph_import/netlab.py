@@ -1,7 +1,5 @@
 """Reads netlab's lab topologies (https://netlab.tools/topology-reference/)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from fnmatch import filter as matching_names
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Converts a networkx graph, which may come straight from a generator, to a topology."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from typing import Final
 

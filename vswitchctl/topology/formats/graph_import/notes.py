@@ -1,7 +1,5 @@
 """Collects notes for the user about what an import ignored, added or changed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

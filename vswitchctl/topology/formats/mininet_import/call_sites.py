@@ -4,8 +4,6 @@ A marked result could not show that, because a function such as `re.search` read
 module reads the source instead, and takes a result as used unless it is plainly discarded or printed.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import io
@@ -238,7 +236,7 @@ def _source(file: str) -> _Source:
     try:
         with io.FileIO(file) as stream:  # `open` would count as a step of the script.
             return _Source(ast.parse(stream.read()))
-    except (OSError, SyntaxError, ValueError):  # Without a source, every result counts as used.
+    except OSError, SyntaxError, ValueError:  # Without a source, every result counts as used.
         return _Source(ast.parse(""))
 
 

@@ -1,7 +1,5 @@
 """Turns the recording of a Mininet script into a topology."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter

@@ -1,7 +1,5 @@
 """Follows the commands with which a host sets its addresses and routes, as Linux would carry them out."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, ip_address, ip_interface, ip_network

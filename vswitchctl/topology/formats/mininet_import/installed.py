@@ -1,7 +1,5 @@
 """Finds Mininet's package, which is usually installed outside the Python environment of vswitchctl."""
 
-from __future__ import annotations
-
 import importlib
 import importlib.util
 import site

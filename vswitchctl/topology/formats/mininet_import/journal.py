@@ -1,7 +1,5 @@
 """Collects the steps of a script in their order, and notices when its experiment begins."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

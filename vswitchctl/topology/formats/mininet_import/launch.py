@@ -1,7 +1,5 @@
 """Runs a Mininet script in a child process, whose standard library the recorder can then alter freely."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

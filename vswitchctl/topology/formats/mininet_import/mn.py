@@ -1,7 +1,5 @@
 """Builds the network of a `Topo` from the options of `mn`. Their names are those in Mininet's bin/mn."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Tells the user where the import stopped, and how the result differs from the lab under Mininet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """Replace the importer's directories in a generated shell script, so that it works for another user."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Stands in for the processes that a script or Mininet would start."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Leaves out the values that Mininet accepts but a topology refuses, such as a duplicate address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 

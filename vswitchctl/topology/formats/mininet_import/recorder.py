@@ -3,8 +3,6 @@
 Everything else is Mininet's own code, which therefore chooses the names, the addresses and the port numbers.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys

@@ -1,7 +1,5 @@
 """The request to the process that runs a Mininet script, and its report."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from typing import Final, Literal

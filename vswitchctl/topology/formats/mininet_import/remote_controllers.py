@@ -1,7 +1,5 @@
 """Convert the addresses that Mininet takes for a remote controller."""
 
-from __future__ import annotations
-
 import re
 import socket
 

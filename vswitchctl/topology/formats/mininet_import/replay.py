@@ -4,8 +4,6 @@ Any command may depend on any earlier one, if only through a file. The script th
 step that it cannot repeat exactly, and has the remaining ones as comments.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass, field

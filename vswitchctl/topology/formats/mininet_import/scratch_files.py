@@ -1,7 +1,5 @@
 """Diverts the files that a script writes into a scratch directory, because its results are invented."""
 
-from __future__ import annotations
-
 import builtins
 import errno
 import io

@@ -1,7 +1,5 @@
 """The child process, which runs a Mininet script until its network is complete."""
 
-from __future__ import annotations
-
 import builtins
 import json
 import os

@@ -3,8 +3,6 @@
 Mininet configures a host with `ifconfig` and `ip`, as scripts do, so the order of all commands decides.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Translates the parameters of a `TCLink` into the key `emulate`."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Final

@@ -4,8 +4,6 @@ As in `Node.startShell`, each host has an interactive bash without job control, 
 command has ended. Unlike a batch shell, it survives errors, and an interrupt ends a whole line.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 FUNCTIONS: Final = r"""#!/bin/sh

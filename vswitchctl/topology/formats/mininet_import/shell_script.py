@@ -1,7 +1,5 @@
 """Writes the steps of hosts that a topology cannot express as a shell script."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

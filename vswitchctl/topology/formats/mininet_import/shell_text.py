@@ -1,7 +1,5 @@
 """Splits a line for the shell into its commands, and tells what kind of work they do."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import PurePath

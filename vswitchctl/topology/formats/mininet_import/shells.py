@@ -1,7 +1,5 @@
 """Replaces the methods with which a node of Mininet runs commands, and records how it would run each one."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

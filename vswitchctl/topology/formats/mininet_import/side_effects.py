@@ -1,7 +1,5 @@
 """Keeps an ordinary script from acting on other programs. It is not a sandbox, and can be evaded."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Describes the Mininet objects of a script as plain data."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import PurePath

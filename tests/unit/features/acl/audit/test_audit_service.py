@@ -1,7 +1,5 @@
 """A host that does not reply never makes a record look complete or cleared."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The names and positions of suggested rules, the accumulation of counts, and the check of the key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

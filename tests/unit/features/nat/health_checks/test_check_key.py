@@ -1,7 +1,5 @@
 """Validate the key `check`, and distribute the buckets of failed targets."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

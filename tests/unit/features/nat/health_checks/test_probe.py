@@ -1,7 +1,5 @@
 """Probe real servers on the loopback device that send wrong, slow or endless replies."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterable

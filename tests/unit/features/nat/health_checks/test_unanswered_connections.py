@@ -1,7 +1,5 @@
 """Select the conntrack entries that keep a client on a failed target."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.scenarios.health_checks import TOPOLOGY
