@@ -1,3 +1,3 @@
 """vswitchctl builds virtual networks from topology files. docs/design/ describes the architecture."""
 
-__version__ = "0.14.0"
+__version__ = "0.15.0"

@@ -9,4 +9,4 @@ class Release(NamedTuple):
 
 
 FIRST_RELEASE = Release("0.1.0", "2fbbe77")
-PREVIOUS_RELEASE = Release("0.13.0", "f190fea2")
+PREVIOUS_RELEASE = Release("0.14.0", "becf651a")

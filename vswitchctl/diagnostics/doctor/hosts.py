@@ -23,7 +23,7 @@ MAX_CLOCK_SKEW: Final = 5.0
 Synchronised clocks differ only by milliseconds, but a busy host can be slow to reply.
 """
 
-OLDEST_PEER_RELEASE: Final = "0.13.0"
+OLDEST_PEER_RELEASE: Final = "0.14.0"
 """The oldest release that works in one cluster with this one, which is the previous release."""
 
 ID_DIGITS: Final = 4
