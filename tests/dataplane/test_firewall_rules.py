@@ -11,7 +11,6 @@ from tests.support.samples.adoption import DEFAULT
 from vswitchctl.drivers import bridge_rules
 from vswitchctl.drivers.bridge_rules import find_bridge_rule, find_rule_for_ports
 from vswitchctl.drivers.firewall_chains import find_dropping_chains
-from vswitchctl.drivers.syscalls import setns, unshare
 from vswitchctl.drivers.through_host.translated_ports import list_translated_ports, translates_into
 from vswitchctl.errors import UserError
 from vswitchctl.features.adoption import draft
@@ -34,9 +33,9 @@ PORT_MAP = "map to {{ type inet_service : ipv4_addr; elements = {{ 8080 : {} }};
 def empty_firewall():
     """Use a new namespace, because a table of iptables-legacy cannot be deleted."""
     with Path("/proc/thread-self/ns/net").open() as original:
-        unshare()
+        os.unshare(os.CLONE_NEWNET)
         yield
-        setns(original.fileno())
+        os.setns(original.fileno(), os.CLONE_NEWNET)
 
 
 def iptables(*rules, table="filter"):

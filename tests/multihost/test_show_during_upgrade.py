@@ -21,6 +21,4 @@ def test_show_lists_what_a_daemon_of_the_previous_release_has(pair: Lab, tmp_pat
         for noun, expected in (("hosts", PREVIOUS_RELEASE.version), ("nodes", "mover")):
             assert expected in pair.run(host, "vswitchctl", "show", noun, *options)
         shown = pair.on(host, "vswitchctl", "show", "networks", "--json", *options)
-        assert {network["health"] for network in json.loads(shown.stdout)} == {None}
-        assert "the health is not shown" in shown.stderr
-    assert "the health is not shown" not in pair.output("hv1", "vswitchctl", "show", "hosts")
+        assert None not in {network["health"] for network in json.loads(shown.stdout)}

@@ -7,7 +7,6 @@ from typing import Any, Final
 from vswitchctl.api.dependencies import PREFIX
 from vswitchctl.api.middleware.idempotency import IDEMPOTENCY_HEADER, MAX_KEY_LENGTH
 from vswitchctl.api.pagination import NDJSON
-from vswitchctl.api.problems import status_phrase
 from vswitchctl.api.roles import Calls
 from vswitchctl.model.views.api_requests import READ_ONLY_POST_SUFFIXES
 from vswitchctl.model.views.common import PROBLEM_MEDIA_TYPE
@@ -181,7 +180,7 @@ def _operations(document: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, 
 
 def _response_name(status: int) -> str:
     """Return the name of a status in the shared replies, such as 'NotFound' for 404."""
-    return status_phrase(status).title().replace(" ", "").replace("-", "")
+    return HTTPStatus(status).phrase.title().replace(" ", "").replace("-", "")
 
 
 def _error_statuses(path: str, method: str, operation: dict[str, Any]) -> Iterator[int]:

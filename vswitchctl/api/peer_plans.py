@@ -16,7 +16,6 @@ from vswitchctl.api.dependencies import PREFIX, HostDep, WaitingDep, caller_of, 
 from vswitchctl.api.fan_out import Peers, outcome, parsed
 from vswitchctl.api.topology_parsing import FileName, read_document
 from vswitchctl.changes.proposal import Proposal, ProposedChange, encode_proposal
-from vswitchctl.changes.upgrade_keys import lacks_upgrade_keys
 from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
@@ -116,8 +115,7 @@ class PeerPlans:
 
     def _send_change(self, hosts: Collection[str], change: PlanRequest) -> Mapping[str, Future[Reply]]:
         """Send the change to the hosts that have ever connected, and return their pending replies."""
-        stored_hosts = self._peers.registered()
-        registered = stored_hosts.keys() & hosts
+        registered = self._peers.registered().keys() & hosts
         if not registered:
             return {}
         proposal = change.propose()
@@ -127,14 +125,7 @@ class PeerPlans:
         # If the request omits the 'file:line' locations, keep them for `_with_sources`.
         self._sources = {} if change.flows else proposal.candidate.sources
         question = change_request(body, self._question.seconds, flows=change.flows, impact=change.impact)
-        # Allowance for 0.13.0: its daemons would refuse some of the keys that an upgrade has added.
-        has_keys = proposal.stored is not None and bool(proposal.stored.upgrade_keys)
-        older = {name for name in registered if has_keys and lacks_upgrade_keys(stored_hosts[name])}
-        replies = dict(self._peers.ask_all(question, registered - older))
-        if older and (body := encode_proposal(proposal.as_written(), with_sources=change.flows)):
-            question = change_request(body, self._question.seconds, flows=change.flows, impact=change.impact)
-            replies |= self._peers.ask_all(question, older)
-        return replies
+        return self._peers.ask_all(question, registered)
 
     def _send_document(self, hosts: Collection[str]) -> Mapping[str, Future[Reply]]:
         return self._peers.ask_all(self._document_request, hosts) if hosts else {}

@@ -4,20 +4,13 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest
 from vswitchctl.intent.topologies.prepared import Basis
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.model.state.hosts import StoredHost
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.upgrade_keys import UpgradeKeys
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.changed_defaults import CHANGED_DEFAULTS, names_by_default
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.topology.upgrade_keys import present_keys, value_at
-
-
-def lacks_upgrade_keys(host: StoredHost) -> bool:
-    """Check whether a host's release still has the former defaults."""
-    return parse_version(host.version) < parse_version("0.14.0")
 
 
 def find_lasting_keys(request: ChangeRequest, topology: Topology, basis: Basis) -> UpgradeKeys:
@@ -42,8 +35,7 @@ def remaining_keys(
         return present_keys(topology, keys)
     if request.restored_keys is not None:
         return present_keys(topology, request.restored_keys)
-    # Allowance for 0.13.0: its daemons could not read some of the keys if the rows had them.
-    if request.is_edit or any(map(lacks_upgrade_keys, basis.hosts.values())):
+    if request.is_edit:
         return present_keys(topology, keys)
     # The user's file says nothing about the standalone nodes that it leaves out.
     listed = request.document.topology.nodes

@@ -88,7 +88,7 @@ def apply(
     The command shows the plan, and asks for confirmation before it changes anything. Without a terminal, it
     needs --yes if the change affects a device or a flow, or alters or removes an assertion.
     """
-    with context.apply_client(ctx) as client:
+    with context.client(ctx) as client:
         document, plan = plan_file(client, file, verbose=verbose)
         print_undone(plan, err=json)
         undoes_edits = needs_overwrite(plan)
@@ -133,7 +133,7 @@ def destroy(
 
     The command shows the plan, and asks for confirmation before it deletes anything.
     """
-    with context.apply_client(ctx) as client:
+    with context.client(ctx) as client:
         plan = client.plan_destroy(name)
         confirm(plan, f"Destroy '{name}'?", yes, json, verbose)
         operation = client.destroy(name, expected_generation=plan.generation)

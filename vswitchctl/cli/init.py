@@ -196,12 +196,7 @@ def _default_name(file: Path, template: Template) -> str:
 def _find_encryption_support(request: Request, views: Sequence[HostView]) -> EncryptionSupport:
     if request.template is not Template.OVERLAY:
         return EncryptionSupport()
-    hosts = {}
-    for view in views:
-        if view.can_encrypt is not None:
-            hosts[view.name] = view.can_encrypt
-        elif view.datapath == "netdev":  # Allowance for 0.13.0: its daemon reports only the datapath.
-            hosts[view.name] = False
+    hosts = {view.name: view.can_encrypt for view in views if view.can_encrypt is not None}
     return EncryptionSupport(hosts, here=has_module("openvswitch") and has_module("wireguard"))
 
 

@@ -148,7 +148,7 @@ def _change_node(
     json: bool,
     verbose: bool,
 ) -> None:
-    with context.apply_client(ctx) as client:
+    with context.client(ctx) as client:
         if not dry_run:
             announced = announce_interruptions(
                 lambda: client.plan_node(topology, name, document, brief=True), err=json

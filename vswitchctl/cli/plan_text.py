@@ -1,8 +1,4 @@
-"""Format the list of changes that the `plan` and `apply` commands print.
-
-This module must not call pydantic methods, because `apply` passes it plain JSON objects instead of pydantic
-models.
-"""
+"""Format the list of changes that the `plan` and `apply` commands print."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -167,8 +163,8 @@ def _changed_traffic_lines(
     changes: Sequence[TrafficChange], *, verbose: bool, offers_impact: bool
 ) -> Iterator[Line]:
     """Yield the lines of short sections, and summarize long ones. No opening to the outside is left out."""
-    today = [change for change in changes if not _awaits_vm(change)]
-    later = [change for change in changes if _awaits_vm(change)]
+    today = [change for change in changes if not change.absent_vm]
+    later = [change for change in changes if change.absent_vm]
     openings = [change for change in today if _is_opening(change)]
     open_to_all = [change for change in openings if change.source == "outside"]
     open_to_some = [change for change in openings if change.source != "outside"]
@@ -284,12 +280,6 @@ def _value(change: DeclaredChange, field: FieldChange, verbose: bool) -> str:
     if verbose or len(text) <= MAX_VALUE_LENGTH:
         return text
     return f"{text[:MAX_VALUE_LENGTH]}... ({_VERBOSE_HINT})"
-
-
-def _awaits_vm(change: ChangedPairs) -> bool:
-    """Check whether the traffic belongs to a VM that has not joined."""
-    # Allowance for 0.13.0: its reply lacks the field, and `apply` reads the plan without pydantic.
-    return getattr(change, "absent_vm", False)
 
 
 def pairs_text(change: ChangedPairs) -> str:

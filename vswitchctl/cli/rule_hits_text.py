@@ -1,7 +1,7 @@
 """Format the hits of the rules that a plan removes or narrows."""
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Final
 
 from vswitchctl.cli.plan_text import MAX_LINES, Line
@@ -26,8 +26,7 @@ def rule_hit_lines(hits: Sequence[RuleHits], *, verbose: bool) -> Iterator[Line]
 
 
 def _describe_count(rule: RuleHits) -> str:
-    # `apply` reads the plan without pydantic, and so gets the times as strings.
-    starts = {host: datetime.fromisoformat(str(time)).astimezone() for host, time in rule.since.items()}
+    starts = {host: time.astimezone() for host, time in rule.since.items()}
     text = counted(rule.packets, "packet")
     if starts:
         earliest = min(starts.values())

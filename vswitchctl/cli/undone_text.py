@@ -1,7 +1,5 @@
 """Tell the user whose changes a file would undo."""
 
-from datetime import datetime
-
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.runtime.plurals import counted
 lazy from vswitchctl.model.views.plan import PlanView, UndoneGeneration
@@ -22,13 +20,11 @@ def print_undone(plan: PlanView, *, err: bool = False) -> None:
 
 def needs_overwrite(plan: PlanView) -> bool:
     """Check whether the daemon would refuse the plan's file without `overwrite`."""
-    # Allowance for 0.13.0: its reply lacks the field, and `apply` reads the plan without pydantic.
-    return any(getattr(entry, "needs_overwrite", False) for entry in plan.undone)
+    return any(entry.needs_overwrite for entry in plan.undone)
 
 
 def _describe(entry: UndoneGeneration) -> str:
-    # `apply` reads the plan without pydantic, and so gets the time as a string.
-    time = entry.time and datetime.fromisoformat(str(entry.time)).astimezone()
+    time = entry.time and entry.time.astimezone()
     by = f" by {entry.by}" if entry.by else ""
     when = f" at {time:%Y-%m-%d %H:%M:%S}" if time else ""
     return f"  generation {entry.generation}{by}{when}: {entry.summary}"

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Final, NoReturn
 
 from vswitchctl.drivers.netns import enter
-from vswitchctl.drivers.syscalls import CLONE_NEWNS, MS_BIND, MS_REC, MS_SLAVE, mount, unmount, unshare
+from vswitchctl.drivers.syscalls import MS_BIND, MS_REC, MS_SLAVE, mount, unmount
 from vswitchctl.errors import UserError
 
 _HOSTS: Final = Path("/etc/hosts")
@@ -31,7 +31,7 @@ def become(namespace: str, command: Sequence[str], resolv_conf: str, hosts: Sequ
     The program also sees the lines `hosts` in /etc/hosts, and `resolv_conf` unless that text is empty.
     """
     enter(namespace)
-    unshare(CLONE_NEWNS)
+    os.unshare(os.CLONE_NEWNS)
     mount("", "/", flags=MS_SLAVE | MS_REC)
     mount(namespace, "/sys", "sysfs")
     _cover_files(dict(_resolver_files(resolv_conf, hosts)))

@@ -9,7 +9,6 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
 
 NETNS_DIR = Path("/run/netns")
@@ -65,7 +64,7 @@ def run_in_namespace[Result](namespace: str, action: Callable[[], Result]) -> Re
     descriptor = open_namespace(namespace)
 
     def run() -> Result:
-        setns(descriptor)
+        os.setns(descriptor, os.CLONE_NEWNET)
         return action()
 
     try:
@@ -87,7 +86,7 @@ def enter(namespace: str) -> None:
             "check the state of the topology that declares the namespace: vswitchctl show topologies",
         ) from None
     try:
-        setns(handle)
+        os.setns(handle, os.CLONE_NEWNET)
     except OSError as error:
         if error.errno == errno.EPERM:
             raise UserError(

@@ -1,17 +1,11 @@
-"""Wraps the system calls that Python 3.11, or some builds of Python, lack. Each function raises OSError."""
+"""Wraps the system calls that Python, or some builds of it, lack. Each function raises OSError."""
 
 import ctypes
 import os
 import signal
 from typing import Final
 
-# These flags are from linux/sched.h and linux/mount.h.
-CLONE_NEWNS = 0x00020000
-CLONE_NEWUTS = 0x04000000
-CLONE_NEWIPC = 0x08000000
-CLONE_NEWUSER = 0x10000000
-CLONE_NEWPID = 0x20000000
-CLONE_NEWNET = 0x40000000
+# These flags are from linux/mount.h.
 MS_BIND = 1 << 12
 MS_REC = 1 << 14
 MS_PRIVATE = 1 << 18
@@ -21,7 +15,9 @@ MS_SHARED = 1 << 20
 MNT_DETACH = 2
 """This flag requests a lazy unmount, as described in umount2(2)."""
 
-HOST_NAMESPACES: Final = CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWPID | CLONE_NEWNET
+HOST_NAMESPACES: Final = (
+    os.CLONE_NEWNS | os.CLONE_NEWUTS | os.CLONE_NEWIPC | os.CLONE_NEWPID | os.CLONE_NEWNET
+)
 """The clone(2) flags that create the Linux namespaces of a simulated host."""
 
 # The numbers on all architectures but Alpha and MIPS (include/uapi/asm-generic/unistd.h). glibc has functions
@@ -45,20 +41,6 @@ def check_result(result: int, call: str) -> int:
         number = ctypes.get_errno()
         raise OSError(number, f"{call}: {os.strerror(number)}")
     return result
-
-
-def setns(descriptor: int, kinds: int = CLONE_NEWNET) -> None:
-    """Move the calling thread into the namespaces of a namespace file or pidfd.
-
-    Only a single-threaded process can enter a mount namespace. A PID namespace applies only to child
-    processes.
-    """
-    check_result(LIBC.setns(descriptor, kinds), "setns")
-
-
-def unshare(kinds: int = CLONE_NEWNET) -> None:
-    """Move the calling thread into new namespaces. A new PID namespace applies only to children."""
-    check_result(LIBC.unshare(kinds), "unshare")
 
 
 def mount(source: str, target: str, kind: str = "none", options: str = "", *, flags: int = 0) -> None:

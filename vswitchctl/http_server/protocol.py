@@ -63,7 +63,6 @@ class BoundedProtocol(H11Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._step_started_at = 0.0
         self._bytes_in_step = 0
-        self._is_lost = False
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -80,8 +79,7 @@ class BoundedProtocol(H11Protocol):
     @staticmethod
     def _abort(reference: weakref.ref[BoundedProtocol]) -> None:
         protocol = reference()
-        # A request can outlast its connection, and Python 3.11.2 fails to abort a TLS transport that is gone.
-        if protocol is not None and not protocol._is_lost:
+        if protocol is not None:
             protocol.transport.abort()
 
     def data_received(self, data: bytes) -> None:
@@ -119,7 +117,6 @@ class BoundedProtocol(H11Protocol):
         self._update_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_lost = True
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

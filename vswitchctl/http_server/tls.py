@@ -39,7 +39,7 @@ FREEBIND = {
 }
 """The socket level and option number of IP_FREEBIND (ip(7)) and IPV6_FREEBIND (linux/in6.h).
 
-Python 3.11 has no constants for these options.
+conda-forge's Python lacks the constant for IPv6.
 """
 
 

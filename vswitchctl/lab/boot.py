@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.drivers.syscalls import HOST_NAMESPACES, MS_PRIVATE, MS_REC, mount, unshare
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, MS_PRIVATE, MS_REC, mount
 
 LOCK_FILE: Final = "running"
 """The init process holds a lock on this file in the lab host's directory.
@@ -39,7 +39,7 @@ _PID_LIMIT: Final = 32000
 
 def main() -> None:
     directory = Path(sys.argv[1])
-    unshare(HOST_NAMESPACES)
+    os.unshare(HOST_NAMESPACES)
     # Only a child enters the new PID namespace and becomes its PID 1. The parent is no longer needed.
     if os.fork():
         os._exit(0)

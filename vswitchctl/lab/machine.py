@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.processes.pidfile import read_pid, wait_exit
-from vswitchctl.drivers.syscalls import HOST_NAMESPACES, pidfd_open, pidfd_send_signal, setns
+from vswitchctl.drivers.syscalls import HOST_NAMESPACES, pidfd_open, pidfd_send_signal
 from vswitchctl.errors import Conflict, NotFound, UserError
 from vswitchctl.lab.boot import LOCK_FILE, OVERLAY_DIRECTORIES
 from vswitchctl.runtime.time_scale import scaled
@@ -208,7 +208,7 @@ class Machine:
         The PID namespace applies only to new child processes. Raises NotFound if the host is powered off.
         """
         with self.process() as init:
-            setns(init.pidfd, HOST_NAMESPACES)
+            os.setns(init.pidfd, HOST_NAMESPACES)
 
     def run(
         self, arguments: Sequence[str], environment: Mapping[str, str], report: Callable[[str], None]

@@ -30,7 +30,6 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.parse import parse_link
 from vswitchctl.drivers.netns import run_in_thread
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import UserError
 from vswitchctl.lab.machine import Machine
 from vswitchctl.lab.plan import LabHost, LabPlan
@@ -72,7 +71,7 @@ def run_in_namespace[T](machine: Machine, work: Callable[[], T]) -> T:
     with machine.process() as init:
 
         def inside() -> T:
-            setns(init.pidfd)
+            os.setns(init.pidfd, os.CLONE_NEWNET)
             return work()
 
         return run_in_thread(inside)

@@ -49,7 +49,7 @@ def run(name: str, command: list[str], ports: Iterable[int] = ()) -> int:
     """
     directory = Path.cwd()
     with Session(name) as session:
-        syscalls.setns(session.init, syscalls.CLONE_NEWUSER | syscalls.HOST_NAMESPACES)
+        os.setns(session.init, os.CLONE_NEWUSER | syscalls.HOST_NAMESPACES)
         try:
             os.chdir(as_seen_inside(directory))
         except OSError as error:

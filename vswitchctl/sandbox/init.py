@@ -47,7 +47,7 @@ def main() -> None:
 def _create_namespaces() -> _Server:
     user = os.geteuid()
     group = os.getegid()
-    syscalls.unshare(syscalls.CLONE_NEWUSER | (syscalls.HOST_NAMESPACES & ~syscalls.CLONE_NEWNET))
+    os.unshare(os.CLONE_NEWUSER | (syscalls.HOST_NAMESPACES & ~os.CLONE_NEWNET))
     Path("/proc/self/setgroups").write_text("deny")
     Path("/proc/self/uid_map").write_text(f"0 {user} 1")
     Path("/proc/self/gid_map").write_text(f"0 {group} 1")
@@ -56,7 +56,7 @@ def _create_namespaces() -> _Server:
         os.close(writing_end)
         os._exit(0 if os.read(reading_end, 1) else 1)
     ports = HostPorts()
-    syscalls.unshare(syscalls.CLONE_NEWNET)
+    os.unshare(os.CLONE_NEWNET)
     with socket.socket() as control:
         fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
     mount_private_files()

@@ -13,7 +13,6 @@ from itertools import groupby
 from pathlib import Path
 
 from vswitchctl.drivers.ethtool import set_tx_checksum
-from vswitchctl.drivers.syscalls import setns
 
 
 def with_userspace_datapath(arguments: list[str]) -> list[str]:
@@ -33,7 +32,7 @@ def complete_checksums() -> None:
     own = Path("/proc/1/ns/net").stat().st_ino
     for namespace in _open_namespaces():
         with suppress(OSError):  # A file in /run/netns can outlast its namespace.
-            setns(namespace)
+            os.setns(namespace, os.CLONE_NEWNET)
             _turn_off_offloads(spare_managed=os.fstat(namespace).st_ino == own)
 
 

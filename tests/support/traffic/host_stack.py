@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
 from tests.support.traffic import frames
-from vswitchctl.drivers.syscalls import setns
 
 ETHERTYPES = {0x0800: "IPv4", 0x0806: "ARP", 0x86DD: "IPv6"}
 
@@ -28,7 +27,7 @@ def listening(pid: int | None = None) -> Iterator[Callable[[str], set[str]]]:
     def open_sockets() -> list[socket.socket]:
         if pid is not None:
             descriptor = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)
-            setns(descriptor)
+            os.setns(descriptor, os.CLONE_NEWNET)
             os.close(descriptor)
         return [socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(kind)) for kind in ETHERTYPES]
 

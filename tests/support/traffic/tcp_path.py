@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vswitchctl.drivers.netns import run_in_thread
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.runtime.time_scale import scaled
 
 PORT = 5201
@@ -20,7 +19,7 @@ def tcp_sockets(namespace: Path, count: int) -> list[socket.socket]:
     def create() -> list[socket.socket]:
         descriptor = os.open(namespace, os.O_RDONLY)
         try:
-            setns(descriptor)
+            os.setns(descriptor, os.CLONE_NEWNET)
         finally:
             os.close(descriptor)
         return [socket.socket() for _ in range(count)]

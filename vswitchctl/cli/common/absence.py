@@ -29,7 +29,6 @@ def find_expected_causes(faults: Iterable[HealthView], absent_hosts: Collection[
     """Return the causes of the faults that follow from a planned absence, such as a dead tunnel."""
     if not absent_hosts:
         return set()
-    # These modules load pydantic, which `apply` otherwise avoids.
     absences = [silent_host(host, PlannedAbsence.of(host)) for host in absent_hosts]
     absence_causes = {absence.cause for absence in absences}
     roots = root_causes(group_by_cause([*faults, *absences]))

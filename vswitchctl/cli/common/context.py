@@ -3,7 +3,7 @@
 import os
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 lazy from pydantic import ValidationError
@@ -12,7 +12,6 @@ from vswitchctl.cli.common.output import progress
 from vswitchctl.cli.parsing.options import FILE_OR_FORMAT
 from vswitchctl.errors import UserError
 from vswitchctl.runtime.differences import without_none
-from vswitchctl.runtime.time_scale import read_time_scale
 lazy from vswitchctl import config_file
 lazy from vswitchctl.api_client.client import Client
 lazy from vswitchctl.api_client.remote import Remote
@@ -152,64 +151,6 @@ def client(ctx: typer.Context, host: str | None = None) -> Client:
 def _with_progress(client: Client) -> Client:
     client.while_waiting = lambda: progress("waiting for the daemon")
     return client
-
-
-def apply_client(ctx: typer.Context) -> Client:
-    """Return an API client that is optimized for a fast start of commands such as `apply`.
-
-    The client avoids pydantic if possible, because importing pydantic takes longer than applying a small
-    change.
-    """
-    socket = _socket_without_validation(invocation(ctx))
-    return client(ctx) if socket is None else _with_progress(Client(socket, validate=False))
-
-
-FREE_TEXT_SETTINGS: Final = frozenset(
-    {
-        "run_dir",
-        "state_dir",
-        "api_socket",
-        "api_listen",
-        "pki_dir",
-        "api_cert",
-        "api_key",
-        "peer_listen",
-        "host",
-        "ovs_remote",
-        "ovs_rundir",
-        "system_ovs_rundir",
-        "libvirt_uris",
-    }
-)
-"""The settings that accept any string and need no validation.
-
-The CLI skips the slow import of pydantic if only these settings and a valid `time_scale` are configured.
-"""
-
-
-def _socket_without_validation(options: Invocation) -> Path | None:
-    """Try to find the path of the local daemon's socket without the slow import of pydantic.
-
-    Return None if the caller must load the full settings instead, for example for --host or a remote daemon.
-    """
-    is_remote = options.url and options.socket is None
-    if options.json or options.host or is_remote:
-        return None
-    prefix = config_file.PREFIX.lower()
-    # Besides free text, the client's own settings and VSWITCHCTL_CONFIG need no validation.
-    unchecked_names = {*FREE_TEXT_SETTINGS, *config_file.CLIENT, "config"}
-    values: dict[str, str] = {}
-    for variable, text in os.environ.items():
-        if not variable.lower().startswith(prefix):
-            continue
-        name = variable.lower().removeprefix(prefix)
-        is_valid_scale = name == "time_scale" and read_time_scale(text) is not None
-        if name not in unchecked_names and not is_valid_scale:
-            return None
-        if text:
-            values[name] = text
-    run_dir = values.get("run_dir", "/run/vswitchctl")
-    return options.socket or Path(values.get("api_socket", f"{run_dir}/api.sock"))
 
 
 def daemon_at(ctx: typer.Context) -> Path | Remote:

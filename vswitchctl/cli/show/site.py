@@ -4,10 +4,8 @@ from functools import cached_property
 from pkgutil import resolve_name
 from typing import Any
 
-from vswitchctl.cli.common.output import warning_line
 from vswitchctl.cli.common.topology_argument import topology_name
 from vswitchctl.cli.show.health import HOST_HEALTH_KINDS, HealthIndex
-from vswitchctl.errors import NotFound
 from vswitchctl.model.views.object_health import SiteHealth
 lazy from vswitchctl.api_client.client import Client
 
@@ -74,12 +72,7 @@ class Site:
         return self._read_health(kind=HOST_HEALTH_KINDS)
 
     def _read_health(self, **query: Any) -> HealthIndex:
-        try:
-            site = self.client.one("GET", "/health:objects", SiteHealth, **query)
-        except NotFound:  # Allowance for 0.13.0: its daemon lacks the route.
-            warning_line("the health is not shown, because that daemon runs an earlier release")
-            site = SiteHealth(objects=(), reports=(), problems=())
-        return HealthIndex(site)
+        return HealthIndex(self.client.one("GET", "/health:objects", SiteHealth, **query))
 
     def read(self, path: str, **query: str) -> tuple[Any, ...]:
         """Fetch the objects at an API path such as '/networks' from the daemon, and cache them.

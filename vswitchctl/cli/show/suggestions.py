@@ -1,7 +1,4 @@
-"""Build the errors of `show` for unknown object types and names.
-
-The functions import `vswitchctl.topology` only when they run, because that package is slow to import.
-"""
+"""Build the errors of `show` for unknown object types and names."""
 
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,8 +1,4 @@
-"""Decide which faults are consequences of other faults.
-
-Use only the data fields of HealthView in this module. `vswitchctl apply` passes objects without methods, to
-avoid importing pydantic.
-"""
+"""Decide which faults are consequences of other faults."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

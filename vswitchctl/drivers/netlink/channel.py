@@ -1,6 +1,7 @@
 """Send batches of netlink requests to one network namespace, and receive its replies and events."""
 
 import errno
+import os
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from struct import pack_into
@@ -11,7 +12,6 @@ from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.message import NLMSG_DONE, NLMSG_ERROR, dump
 from vswitchctl.drivers.netlink.parse import messages, parse_error
 from vswitchctl.drivers.socket_buffers import set_buffer
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.owner import Owner
 from vswitchctl.runtime.time_scale import scaled
@@ -104,7 +104,7 @@ class Channel:
         The calling thread stays in the namespace, so use a temporary thread (`run_in_thread`). Raises
         OSError.
         """
-        setns(descriptor)
+        os.setns(descriptor, os.CLONE_NEWNET)
         return cls(NAMESPACE_EVENTS)
 
     def subscribe(self) -> None:

@@ -4,10 +4,11 @@ Such a namespace gets no ownership tag. The driver follows it until its node lea
 it again by the veth devices in the root namespace.
 """
 
+import os
+
 from vswitchctl.drivers.netlink import kernel
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.namespace_cache import HostNamespaces
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.resources import OWN_NAMESPACE, parse_alias
 
@@ -29,7 +30,7 @@ def enter_external(host: HostNamespaces, name: str, descriptor: int) -> Channel:
     mark = kernel.read_mark(name)
     if mark is not None and parse_alias(mark.alias) is not None and mark.is_about(identity):
         raise ApplyError(NOT_EXTERNAL.format(name))
-    setns(descriptor)
+    os.setns(descriptor, os.CLONE_NEWNET)
     channel = Channel(0)
     channel.identity = identity
     return channel

@@ -11,8 +11,6 @@ import os
 from collections import deque
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from vswitchctl.drivers.syscalls import unshare
-
 MAX_PREPARED_NAMESPACES = 16
 """The maximum number of network namespaces that are created before they are needed."""
 
@@ -47,5 +45,5 @@ class NewNamespaces:
 
 
 def _create_namespace() -> int:
-    unshare()
+    os.unshare(os.CLONE_NEWNET)
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)

@@ -16,6 +16,7 @@ used, because it encodes neither classic BPF nor the 64-bit attributes of tbf an
 """
 
 import errno
+import os
 import struct
 import sys
 from collections.abc import Collection, Iterator, Mapping
@@ -31,7 +32,6 @@ from vswitchctl.drivers.netlink.message import HEADER, LO_INDEX, QDISC, attribut
 from vswitchctl.drivers.netlink.parse import Link, attributes
 from vswitchctl.drivers.netlink.spared_probes import gateways_of_programs, spared_probes_programs
 from vswitchctl.drivers.netns import run_in_thread
-from vswitchctl.drivers.syscalls import unshare
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.shaping import ALL_LOST, DAMAGED, Shaping
 
@@ -100,7 +100,7 @@ def has_netem() -> bool:
     """
 
     def try_netem() -> OSError | None:
-        unshare()
+        os.unshare(os.CLONE_NEWNET)
         with closing(Channel(0)) as channel:
             options = _NETEM_OPTIONS.pack(1, 0, 0, 0)
             (error,) = channel.run([_set_qdisc(LO_INDEX, _NETEM, rtnl.TC_H_ROOT, "netem", options)])

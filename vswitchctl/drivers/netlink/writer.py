@@ -31,7 +31,6 @@ from vswitchctl.drivers.netlink.reader import LocatedLink, read_contents
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netlink.veth_shaping import VethShaper
 from vswitchctl.drivers.netns import open_namespace, run_in_thread
-from vswitchctl.drivers.syscalls import setns
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.changes import Change, Kind
 from vswitchctl.model.state.host_protection import HostFilter, IngressFilter, OwnAddresses
@@ -177,7 +176,7 @@ class Writer(Work):
         """
         with ExitStack() as always, ExitStack() as on_failure:
             always.callback(os.close, descriptor)
-            setns(descriptor)
+            os.setns(descriptor, os.CLONE_NEWNET)
             channel = on_failure.enter_context(closing(Channel(0)))
             (error,) = channel.run([_loopback_request(spec)])
             if error is not None:

@@ -1,7 +1,7 @@
 """Start and abort the migrations of another host, by sending the request to that host's daemon."""
 
 import re
-from collections.abc import Collection, Generator, Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager
 from typing import Final
 from urllib.parse import quote, unquote
@@ -10,11 +10,9 @@ import httpx
 
 from vswitchctl.cluster.daemons.api_errors import error_from_response
 from vswitchctl.cluster.daemons.peers import Peers
-from vswitchctl.drivers.libvirt.listening import transport
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.reports.migration_grants import GRANT_HEADER, GrantedRequest
-from vswitchctl.model.document.releases import parse_version
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.vms import (
     EvacuationProgress,
@@ -24,7 +22,6 @@ from vswitchctl.model.views.vms import (
     MigrationWay,
 )
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.vms.migration.encryption import ask_transport, is_encrypted, with_encryption
 
 PROGRESS_TIMEOUT: Final = scaled(300.0)
 """The seconds to wait for the next progress report. TCP keepalives detect a dead host much sooner."""
@@ -63,12 +60,10 @@ class RemoteMigrations:
 
     def migrate(self, domain: str, request: MigrationRequest) -> Generator[MigrationProgress]:
         """Migrate a VM or namespace, and yield the progress. Closing the generator aborts the migration."""
-        request = self._spell_out_encryption(request, [request.to], request.uri)
         return self._follow(_migration_path(domain), request, MigrationProgress)
 
     def evacuate(self, request: EvacuationRequest) -> Generator[EvacuationProgress]:
         """Evacuate the host, and yield the progress. Closing the generator aborts the evacuation."""
-        request = self._spell_out_encryption(request, request.to)
         unfinished: dict[str, str] = {}
         try:
             with closing(self._follow(EVACUATION_PATH, request, EvacuationProgress)) as steps:
@@ -92,27 +87,6 @@ class RemoteMigrations:
         """Abort the evacuation of the host."""
         with self._send("DELETE", EVACUATION_PATH) as response:
             response.read()
-
-    def _spell_out_encryption[AnyWay: MigrationWay](
-        self, way: AnyWay, destinations: Collection[str], uri: str | None = None
-    ) -> AnyWay:
-        """Allowance for 0.13.0: its daemon sends plain text unless the request names the encryption."""
-        hosts = self._store.hosts()
-        source = hosts.get(self._source_host)
-        if way.plain or source is None or parse_version(source.version) >= (0, 14, 0):
-            return way
-        if uri is not None:
-            return with_encryption(way, is_connection_encrypted=is_encrypted(uri))
-        candidates = set(destinations or hosts).intersection(hosts) - {self._source_host}
-        return with_encryption(way, is_connection_encrypted=not any(map(self._may_use_tcp, candidates)))
-
-    def _may_use_tcp(self, host: str) -> bool:
-        if host == self._peers.host:
-            return transport() == "tcp"
-        try:
-            return ask_transport(self._peers, host) == "tcp"
-        except Unreachable:
-            return True
 
     def _follow[Progress: MigrationProgress](
         self, path: str, request: MigrationWay, view: type[Progress]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from vswitchctl.diagnostics.health.underlay_layout import stored_layout
 from vswitchctl.features.lan.health_vlans import select_paths
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.views.health import LINK, Health, HealthView
+from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.topology.graph.failed_tunnels import failed_in_network
 
 
@@ -14,8 +14,7 @@ def find_lost_networks(stored: Stored, host: str, health: Iterable[HealthView]) 
     """Map each network in which `host` reaches no other host to the fault that cuts it off."""
     views = [view for view in health if (view.host, view.topology) == (host, stored.topology.name)]
     uplinks = [view for view in views if view.kind in ("uplink", "bond")]
-    # Allowance for 0.13.0: its hosts can report a link's fault with the kind 'tunnel'.
-    tunnels = [view for view in views if view.kind == "tunnel" and not view.cause.startswith(LINK)]
+    tunnels = [view for view in views if view.kind == "tunnel"]
     has_tunnel = not all(map(_carries_nothing, tunnels))
     lost = dict(_find_missing_vlans(stored, host, views))
     for network in stored.topology.networks:

@@ -1,12 +1,10 @@
 """What a plan and the health say about VMs that a file names as NETWORK/DOMAIN."""
 
-import json
 from dataclasses import replace
 
 import pytest
 
 from tests.support.samples.named_vms import edited_text, member, named
-from vswitchctl.api_client.unvalidated import JsonObject
 from vswitchctl.changes.declared.view import declared_plan
 from vswitchctl.cli.plan import show_plan
 from vswitchctl.diagnostics.health.problems import group_faults
@@ -28,8 +26,7 @@ def plan_of(old, new):
 @pytest.fixture
 def plan_lines(capsys):
     def lines(old, new, verbose=False):
-        view = plan_of(old, new)
-        show_plan(json.loads(view.model_dump_json(), object_hook=JsonObject), verbose=verbose)
+        show_plan(plan_of(old, new), verbose=verbose)
         return capsys.readouterr().out.splitlines()
 
     return lines

@@ -1,4 +1,4 @@
-"""An apply behaves the same whether or not the client validates the replies with pydantic."""
+"""`apply` and the client cope with every kind of reply, and with none."""
 
 import os
 import re
@@ -6,49 +6,24 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
-from typing import Any
 
 import pytest
 import yaml
 
 from tests.support.api.command_line import CommandLine
-from tests.support.api.served_api import Served, topology
-from tests.support.promises.comparison import released_fields
-from tests.support.promises.interfaces import api_objects, current_openapi
-from tests.support.promises.promise_list import read_promises
+from tests.support.api.served_api import topology
 from vswitchctl.api_client.client import Client
 from vswitchctl.api_client.transport import YamlFile
-from vswitchctl.api_client.unvalidated import OPERATION_FIELDS, PLAN_FIELDS, JsonObject
 from vswitchctl.cli.apply import _show_progress
-from vswitchctl.cli.common.context import FREE_TEXT_SETTINGS, Invocation, _socket_without_validation
 from vswitchctl.cli.common.output import console
 from vswitchctl.cli.plan import print_plan, show_plan
 from vswitchctl.errors import Forbidden, Unreachable
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import FlowCount, PlanView
 from vswitchctl.model.views.warnings import WarningView
-from vswitchctl.settings import Settings
-
-TYPED = {"VSWITCHCTL_LOG_LEVEL": "INFO"}
-"""A setting that has to be checked, so that the client also validates the replies."""
-
-
-def test_both_modes_print_the_same(cli: CommandLine, api: Served) -> None:
-    links = [{"ends": ["web1:eth0", "br-x"]}]
-    wrong = cli.write("wrong.yaml", yaml.safe_dump({**topology("wrong"), "links": links}))
-
-    def printed(name: str) -> list[str]:
-        files = wrong, cli.write_topology(name), cli.write_topology(name)
-        results = [cli.run("apply", "--yes", file) for file in files]
-        assert [one.code for one in results] == [1, 0, 0]
-        return [re.sub(r"\d+\.\d s", "", one.out + one.err).replace(name, "NAME") for one in results]
-
-    plain = printed("first")
-    cli.variables.update(TYPED)
-    assert printed("later") == plain
 
 
 def test_a_file_is_applied_whose_name_is_no_utf_8(cli: CommandLine) -> None:
@@ -57,14 +32,11 @@ def test_a_file_is_applied_whose_name_is_no_utf_8(cli: CommandLine) -> None:
     assert (cli.run("plan", name).code, cli.run("apply", "--yes", name).code) == (2, 0)
 
 
-@pytest.mark.parametrize("read", [JsonObject, OperationView.model_validate], ids=["plain", "typed"])
-def test_a_terminal_shows_how_far_other_hosts_are(
-    read: Callable[[dict[str, Any]], Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_terminal_shows_how_far_other_hosts_are(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")  # as a terminal has them
     host = {"host": "hv2", "state": "running", "reason": ""}
     operation = {"id": "1", "topology": "web", "kind": "apply", "generation": 1, "state": "running"}
-    seen = read({**operation, "step": "", "done": 0, "total": 0, "hosts": [JsonObject(host)]})
+    seen = OperationView.model_validate({**operation, "step": "", "done": 0, "total": 0, "hosts": [host]})
     assert _show_progress(iter([seen]), seen) is seen
 
 
@@ -95,20 +67,6 @@ def test_a_log_has_the_plan_before_what_follows(monkeypatch: pytest.MonkeyPatch)
     assert b"0 to add" in written.getvalue()
 
 
-def test_settings_that_are_not_checked_take_any_text(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in FREE_TEXT_SETTINGS:
-        monkeypatch.setenv(f"VSWITCHCTL_{name.upper()}", "no: such, thing")
-    assert Settings().host == "no: such, thing"
-
-
-@pytest.mark.parametrize("scale", ["0", "-1", "inf", "nan", "slow"])
-def test_an_invalid_time_scale_is_left_to_the_validation(scale: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in [name for name in os.environ if name.startswith("VSWITCHCTL_")]:
-        monkeypatch.delenv(name)
-    monkeypatch.setenv("VSWITCHCTL_TIME_SCALE", scale)
-    assert _socket_without_validation(Invocation()) is None
-
-
 def test_an_unknown_setting_without_a_value_is_refused_by_an_apply_too(cli: CommandLine) -> None:
     cli.variables["VSWITCHCTL_CONFIG"] = cli.write("vswitchctl.conf", "peer_lisen =\n")
     for command in ("plan", "apply"):
@@ -116,25 +74,8 @@ def test_an_unknown_setting_without_a_value_is_refused_by_an_apply_too(cli: Comm
         assert (result.code, "there is no setting 'peer_lisen'" in result.err) == (1, True)
 
 
-@pytest.mark.parametrize("variable", ["", "VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"])
-def test_both_modes_ask_at_the_same_socket(variable: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in [name for name in os.environ if name.startswith("VSWITCHCTL_")]:
-        monkeypatch.delenv(name)  # The caller's own variables, such as VSWITCHCTL_CACHE, need validation.
-    for name in ("VSWITCHCTL_RUN_DIR", "VSWITCHCTL_API_SOCKET"):
-        monkeypatch.setenv(name, "/here" if name == variable else "")
-    assert _socket_without_validation(Invocation()) == Settings().api_socket
-
-
-def test_an_apply_imports_neither_pydantic_nor_rich() -> None:
-    program = (
-        "import sys, vswitchctl.cli.main, vswitchctl.cli.apply; print(*filter(sys.modules.get, sys.modules))"
-    )
-    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert {"httpx", "pydantic", "rich", "yaml"} & set(result.stdout.split()) == set()
-
-
 @pytest.mark.parametrize("names_a_vm", [False, True])
-def test_a_complete_apply_runs_without_pydantic(cli: CommandLine, names_a_vm: bool) -> None:
+def test_a_complete_apply_imports_no_large_library(cli: CommandLine, names_a_vm: bool) -> None:
     document = topology()
     if names_a_vm:  # The plan shows the short name of a stored VM, for which the command asks the daemon.
         nic = {"network": "lan", "ip": "10.1.0.8/24"}
@@ -158,12 +99,7 @@ def test_a_complete_apply_runs_without_pydantic(cli: CommandLine, names_a_vm: bo
     )
     assert "in sync" in result.stdout
     assert bool(re.search(r" vm1(?!:52)\b", result.stdout)) == names_a_vm
-    assert {"http.client", "httpx", "pydantic", "yaml"} & set(result.stderr.split()) == {"http.client"}
-
-
-def test_the_required_fields_exist_in_the_views() -> None:
-    assert {*PlanView.model_fields, *PlanView.model_computed_fields} >= PLAN_FIELDS
-    assert OperationView.model_fields.keys() >= OPERATION_FIELDS
+    assert {"http.client", "httpx", "networkx", "yaml"} & set(result.stderr.split()) == {"http.client"}
 
 
 @pytest.fixture
@@ -197,7 +133,7 @@ FILE = YamlFile("web.yaml", b"name: web")
 def test_older_replies_get_defaults_and_only_rate_limits_are_retried(
     tmp_path: Path, answer: list[bytes]
 ) -> None:
-    client = Client(tmp_path / "s", validate=False)
+    client = Client(tmp_path / "s")
     older = b'{"topology": "web", "generation": 1, "changes": []}'
     answer.append(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(older), older))
     assert client.plan(FILE).findings == ()
@@ -212,22 +148,6 @@ def test_older_replies_get_defaults_and_only_rate_limits_are_retried(
         client.plan(FILE)
 
 
-@pytest.mark.parametrize(("view", "required"), [(PlanView, PLAN_FIELDS), (OperationView, OPERATION_FIELDS)])
-def test_the_client_knows_each_field_that_the_previous_release_lacks(
-    view: type[Any], required: set[str]
-) -> None:
-    """Without pydantic, a missing field crashes `apply`, so `Client` must recognize such a reply."""
-    released = released_fields("field", api_objects(current_openapi()), read_promises())
-    released.add(("UndoneGeneration", "needs_overwrite"))  # `undone_text.py` reads it with a default.
-    released.add(("TrafficChange", "absent_vm"))  # So does `plan_text.py`.
-    released |= {("ImpactLine", "absent_vm"), ("OutsideView", "one_way")}  # `apply` asks for no impact.
-    schema = view.model_json_schema(mode="serialization")
-    for name, body in {view.__name__: schema, **schema["$defs"]}.items():
-        for field in body.get("properties", ()):
-            is_required_by_client = name == view.__name__ and field in required
-            assert (name, field) in released or is_required_by_client
-
-
 @pytest.mark.parametrize("said", [b"", b"220 mail at your service\r\n", b"HTTP/1.1 200 OK\r\nServer: x"])
 def test_what_is_no_answer_is_an_error(tmp_path: Path, answer: list[bytes], said: bytes) -> None:
     answer.append(said)
@@ -238,11 +158,11 @@ def test_what_is_no_answer_is_an_error(tmp_path: Path, answer: list[bytes], said
 def test_a_daemon_that_is_gone_after_an_apply_began_is_named(tmp_path: Path) -> None:
     socket = tmp_path / "s"
     with pytest.raises(Unreachable, match=r"cannot connect to the daemon at .*: sudo vswitchctl up"):
-        next(Client(socket, validate=False).events("1", 5.0))
+        next(Client(socket).events("1", 5.0))
 
 
 def test_an_answer_that_comes_before_the_file_was_read_is_heard(tmp_path: Path, answer: list[bytes]) -> None:
-    client = Client(tmp_path / "s", validate=False)
+    client = Client(tmp_path / "s")
     problem = b'{"type": "urn:vswitchctl:forbidden", "title": "no", "status": 403, "detail": "too much"}'
     answer.append(b"HTTP/1.1 403 Forbidden\r\nContent-Length: %d\r\n\r\n%s" % (len(problem), problem))
     with pytest.raises(Forbidden, match="too much"):
