@@ -2,6 +2,10 @@
 
 Like the exemptions of a client, they do not cover the whole world, or a server with a closed ACL could talk
 to any host that uses the ports of DHCP.
+
+The flows are at the server's own port, because its neighbours must not be opened to DHCP requests. They match
+both UDP ports, and the subnets of the networks that it can serve. An outside network is not among them, so
+nothing passes through NAT.
 """
 
 from collections.abc import Iterator, Sequence

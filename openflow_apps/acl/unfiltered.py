@@ -4,6 +4,16 @@ The exempt protocols are ARP, neighbour and router discovery, MLD, IGMP and DHCP
 only on the local link, or else any two systems could talk through them. The one exception is a DHCP server
 that the topology declares. Port security runs earlier, and drops the messages of unauthorised routers and
 DHCP servers. `dhcp_servers.py` has the exemptions at a server's own port.
+
+An exemption that a router forwards would let any two systems talk past their ACLs, so most exemptions match a
+destination or a hop limit that cannot be routed. Unicast DHCP has neither, and is instead restricted to the
+network's subnets and declared servers. A packet from or to the gateway's MAC address never counts as local,
+because its IP address may be translated or forged.
+
+Neighbour discovery must reach addresses that the file does not declare, so its destination is not checked.
+The routers of vswitchctl drop these messages, but another router may forward them.
+
+Only a stateless rule can allow MLD to a global address.
 """
 
 from collections.abc import Iterator

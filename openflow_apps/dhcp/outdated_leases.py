@@ -2,6 +2,13 @@
 
 The endpoint keeps renewing its old address until the server refuses (RFC 2131 section 4.4.5). Port security
 blocks the old address, so these flows change the source of a renewal to 0.0.0.0.
+
+The result is a broadcast that every endpoint may send anyway, and the switch delivers it only to the built-in
+service. dnsmasq then broadcasts a NAK, and `drivers/dnsmasq/unicast_nak.py` sends another.
+
+The client first needs the server's MAC address, so the switch answers a refused ARP request for the service's
+IP address. It also answers one to the MAC address of the service or the gateway, because the subnet may have
+changed.
 """
 
 from collections.abc import Iterator

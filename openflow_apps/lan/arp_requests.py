@@ -6,6 +6,14 @@ booting machine then gives that address up (RFC 5227 section 2.1.1).
 
 A standby host therefore asks from a link-local address. Routers ignore a sender outside their subnet, so the
 active host repeats that request as the gateway, and shares each reply with the standby hosts.
+
+    standby --- request for X (from 169.254.255.n) ---> active
+    active  --- request for X (from the gateway) -----> X
+    X       --- reply --------------------------------> active --- copy to 03:76:00:00:00:02 ---> standby
+
+Most machines answer the standby host's own request too. Flows repeat the request and share the reply, so the
+active host's daemon need not run. A host that is about to give the gateway up, or that receives nothing, asks
+like a standby host.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,4 @@
-"""The flows that apply a receiver's denials to a sender that NAT would hide. See docs/design/acls.md.
+"""The flows that apply a receiver's denials to a sender that NAT would hide.
 
 They run where the sender is last known: just after source NAT, whose connection still has the real address,
 or on the link from an adopted network to its host. Table hairpin selects the ACLs of each receiver in turn,
@@ -6,6 +6,26 @@ and table hairpin_rules applies them. A packet that none of them denies returns 
 
 A reply takes the same steps at the same place, in the tables hairpin_reply and hairpin_reply_rules, so that
 a new denial blocks an open connection in both directions.
+
+    sender --> source NAT --> [the receiver's denials] --> floating IP or forward --> receiver's ACLs
+               real address still known                    only the NAT address is left
+
+A receiver sees only a NAT address if an endpoint connects to its floating IP or port forward, and no header
+could carry the real one to another host. The receiver's own check stays the same, so a rule for `outside`
+still admits all other senders.
+
+Only a denial with a peer counts in these tables, because a final `deny` for all would hit every sender that
+the rule for `outside` is meant to admit. The check is limited to routers that share a tenant, since other
+tenants may have the same addresses. It precedes the choice of a target, and so asks all targets of a forward.
+
+No conntrack entry is marked for a denial. A plan counts a connection as cut if the host of the floating IP or
+port forward can tell its client. If another host or the masquerade of an adopted network has hidden the
+client, the plan says that the connection may be cut.
+
+The flows do not know on which of the host's addresses a forward listens, and cover all but libvirt's. On the
+link of an adopted network, they also cannot recognize the replies to the host's own connections. A denied VM
+therefore cannot send to the forwarded port of any such address, nor receive from it. On that link, the switch
+judges only TCP and UDP replies.
 """
 
 from collections.abc import Iterator, Sequence

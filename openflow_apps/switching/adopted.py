@@ -1,4 +1,4 @@
-"""The flows that let an adopted network behave like its Linux bridge. See docs/design/adoption.md.
+"""The flows that let an adopted network behave like its Linux bridge. See `features/adoption/__init__.py`.
 
 The VMs know only the host's MAC address for their gateway, so they need no announcement when they are adopted
 or given back. If the topology has a router or a DHCP service there, the switch sorts the frames for that

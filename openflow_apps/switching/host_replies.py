@@ -1,7 +1,7 @@
 """The flows that return a reply through the host if the host has brought the request from another VM.
 
 A DNAT rule of the host needs to see the replies, which br_netfilter ensures in a Linux bridge. See
-docs/design/adoption.md.
+`features/adoption/__init__.py`.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,4 +1,10 @@
-"""Keep a list between the requests for its pages, so that it is read only once."""
+"""Keep a list between the requests for its pages, so that it is read only once.
+
+`READINGS` keeps a list for ten seconds under the cursor of its next page, so that all pages together cost
+about one request. A reading serves only its caller, and only once, so a repeated request gets fresh data. If
+the readings exceed 200,000 items, the caller that holds the most loses its oldest one. Flows are kept from
+the second page on, by the host that has them, and a later page asks only the hosts that it needs.
+"""
 
 import threading
 import time

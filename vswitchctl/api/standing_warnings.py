@@ -1,6 +1,11 @@
 """Collect the warnings that the site has without any change, and accept or withdraw them.
 
 They come from `doctor`, and from a plan that applies each stored topology again.
+
+Only a present warning can be accepted, and these plans never yield a warning about a single change. Errors of
+`doctor`, faulty parts and the `FAULT_CODES` are refused, and are also ignored if a stored row names them.
+Warnings that only the loader of a file gives cannot be accepted, because the stored topology no longer has
+their cause.
 """
 
 from collections import defaultdict

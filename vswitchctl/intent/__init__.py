@@ -26,5 +26,5 @@ Members write in the name of the cluster:
 - A *seal* makes a finished migration final, so that the previous host cannot take the VM back.
 - A *reservation* keeps the addresses that a NIC has lost for its MAC address.
 
-See docs/design/intent-database.md and docs/design/virtual-machines.md.
+See docs/design/intent-database.md, and `joined_nics/__init__.py` for the rules of joined NICs.
 """

@@ -6,6 +6,9 @@ wrong item of each list and mapping, and costs valid data next to nothing. Only 
 lists the errors, and skips the remaining items when it has enough.
 
 Both are built from the type's core schema, so a new model or key needs no declaration.
+
+`NounRoute` applies these validators to each declared body, and the loader to each file. Code that parses a
+body itself must call this module instead of `model_validate`.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""The one model of a topology's traffic, which says what each endpoint can reach.
+"""The model of a topology's traffic, which says what each endpoint can reach.
 
 It decides the assertions `expect.never` and `expect.always`, and `plan`, `verify` and the ending of revoked
 connections ask it too. It reads only the file, and calculates with sets instead of sample packets. Start
@@ -26,5 +26,58 @@ How it travels:
 - A `RoundTrip` is the part whose reply returns too. `always` needs one for each of its connections, and is
   undecided if it needs one with a `Doubt` about the outside.
 
-See docs/design/assertions.md.
+Why sets
+--------
+An assertion under `expect.never` or `expect.always` is a claim about all packets and all future VMs. The
+sample packets of `verify` cannot decide it, so the check calculates with sets. The model is independent of
+the compiler, which lets `verify` check one against the other. It knows nothing of conntrack entries, physical
+paths or the host's firewall, so the interruptions of a plan have further checks in `features/conntrack/`.
+
+Each port group has a stand-in, and another for every VM name in a rule, a group, a NAT entry or an assertion.
+A VM with an assigned address could have a further NIC, so `never` also gives it the automatic addresses,
+whereas under `always` its name means only the assigned ones. Whether a forged address matches a port group
+depends on the VMs that exist, so a filter can have several *variants* for one part of the addresses.
+
+What the assertions assume
+--------------------------
+If the file lacks a fact, such as the address of an exit host, the check assumes the answer that breaks the
+assertion. An assertion that selects an interface with `bypass: true` is at best undecided.
+
+`never` assumes the worst. It ignores missing links, because a VM can migrate, and the key `range`, because a
+VM keeps its address when the range changes. It assumes every address, trunk network and target of a port
+forward that a packet could use, even with `affinity: client`.
+
+`always` subtracts from the asserted connections what each way carries in all variants, and fails if anything
+remains. A way carries a connection only if every router on it returns the reply to the sender, which decides
+the uplink that an outside address can use. The check relies on an exit host to forward between its own
+routers, except to the host's own address, which the file lacks. A connection that needs that address or an
+outside router is undecided, and so is one in *doubt*, which may fail outside the topology.
+
+A path that may be too deep for Open vSwitch leaves `always` undecided, unless its patch links alone break the
+assertion.
+
+`always` covers the first address of each IP version that both sides have, and every address and port group
+that a VM could get. Only TCP, UDP and ping pass NAT. Traffic with `outside` uses IPv4 if the endpoint has it,
+and an outside address is assumed to belong to no exit host.
+
+Why only writes are checked
+---------------------------
+Neither joined VMs nor other topologies can change the result. The former are among the stand-ins, and the
+latter arrive where `outside` already has every address, while claims keep them from taking a device or a
+forwarded port away.
+
+`prepare` checks all assertions last, when the topology has its automatic addresses. `validate` assigns those
+as for a new topology and does not know standalone nodes, so the daemon's result is binding.
+
+The work limit
+--------------
+A check may take 300,000 steps, after which the remaining assertions are undecided. The steps grow with the
+pairs of parties, and hardly with the number of VMs. Every host reaches the same result, because the count
+depends neither on time nor on the caches.
+
+Tests
+-----
+`tests/property/test_assertion_verdicts.py` compares the verdicts with a model that tries every packet of
+every possible VM in small subnets. If a new key opens a path, add it to the ways or the stations, and to that
+model.
 """

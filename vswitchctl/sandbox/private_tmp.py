@@ -1,6 +1,14 @@
 """Give a sandbox its own /tmp, in which the host's files appear too.
 
 Mininet, tmux and handouts use fixed names there, and Mininet's clean-up deletes by pattern.
+
+Each user has the ID 0 in a sandbox, so names such as `/tmp/tmux-0` would collide, as would Mininet's logs.
+Init therefore mounts a new directory of the host's `/tmp` over it, and deletes that at the end unless a file
+in it has content. A tmpfs would lose a student's results.
+
+The host's entries appear as bind mounts, because an overlay would keep edits from reaching the host. A mount
+holds on to a file that the host has replaced, so init watches the host's `/tmp` and mounts the new file. Only
+sockets and the like are links.
 """
 
 import os

@@ -1,4 +1,21 @@
-"""Supply the programs with which Mininet and the commands of a handout run unedited in a sandbox."""
+"""Supply the programs with which Mininet and the commands of a handout run unedited in a sandbox.
+
+Mininet is neither patched nor imported. Instead, init covers `/usr/local/sbin` with the scripts of
+`sandbox/scripts/`, and links the host's own programs there. A directory that is only added to `PATH` would
+not survive the login shell of tmux.
+
+- `sudo`: It runs the command with the system's `PATH` first.
+- `ovs-vsctl`: A new bridge gets the userspace datapath, and after a new port, the devices of all namespaces
+  lose their checksum offload.
+- `ethtool`: It keeps that offload off, although Mininet's `TCLink` turns it on.
+- `iperf`: The server reports a rate for Mininet's empty test connection, without which `iperf` at the prompt
+  never returns on Debian 12.
+- `xhost`: It ignores Mininet's request to open the display to root.
+- `controller`, `python`: If the host lacks them, they run `ovs-testcontroller` and `python3`. The first is a
+  link, so its process has the name that `mn -c` kills.
+- `ryu`, `ryu-manager`, `osken-manager`: If the host lacks them, they run `vswitchctl app` in a process of
+  their own name.
+"""
 
 import os
 import shlex

@@ -1,7 +1,7 @@
 """Complete the adopted networks of a topology with the facts that libvirt owns.
 
 The file says only which network is adopted. The effective topology also has its bridge, its subnets and the
-host's addresses, so that no other code has to ask libvirt. See docs/design/adoption.md.
+host's addresses, so that no other code has to ask libvirt. See `features/adoption/__init__.py`.
 """
 
 from collections.abc import Iterator, Mapping

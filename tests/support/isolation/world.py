@@ -127,7 +127,7 @@ class World:
     def services(self, example: Example) -> list[Service]:
         """Return the running services.
 
-        docs/design/dhcp.md describes the files that name their networks.
+        `features/dhcp/__init__.py` describes the files that name their networks.
         """
         networks = {network.name: network for network in example.networks}
         services = []

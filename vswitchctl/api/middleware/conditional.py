@@ -2,6 +2,9 @@
 
 An ETag is a topology's generation (version number), such as `"7"`. Replies with runtime state add a hash,
 as in `"7;0f3a..."`. Writes compare only the generation.
+
+The intent database checks the condition of a write in the transaction that performs it. The status can change
+without a new generation, however. The hash therefore prevents a false `304 Not Modified`.
 """
 
 import hashlib

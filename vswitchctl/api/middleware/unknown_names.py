@@ -2,6 +2,14 @@
 
 Ignoring such a name could widen a filter, or turn an intended dry run into a real change. The same goes for
 all but one value of a repeated parameter.
+
+The middleware compares each request with the parameters and the body that its route declares, so a new route
+needs no check of its own. It runs after access control, and before a request is forwarded with `?host=NAME`.
+
+Requests from other hosts skip it, and the models of request bodies ignore unknown fields, because two
+releases must work together. A host that sends a new option must therefore check the receiver's release if
+ignoring the option would do harm. The keys of a topology are the exception, because an unknown one is refused
+from every caller.
 """
 
 import json

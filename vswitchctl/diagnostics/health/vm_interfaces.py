@@ -1,6 +1,6 @@
 """Check the health of the VM interfaces on this host by sending probe packets.
 
-docs/design/virtual-machines.md explains the probes.
+`drivers/vm_probe/__init__.py` explains the probes.
 """
 
 from collections import defaultdict

@@ -2,6 +2,8 @@
 
 The proxy rewrites the messages (see `dhcp6_messages.py`). Neither the proxy nor dnsmasq stores a DHCPv6
 lease, so a client does not notice a restart or a migration.
+
+The proxy runs in the keeper, so clients get no replies while the keeper is down.
 """
 
 import asyncio

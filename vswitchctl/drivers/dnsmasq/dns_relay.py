@@ -2,6 +2,10 @@
 
 A resolver sees the host's address as the source, and may allow updates or zone transfers from that address.
 The relay therefore forwards only ordinary queries (`dns_queries.py`).
+
+The namespace has no route to the host, so the keeper listens inside it and relays each query from the host's
+namespace. From there, it also reaches a resolver on loopback. It checks every message, even within a TCP
+connection.
 """
 
 import asyncio

@@ -2,6 +2,10 @@
 
 The resolvers are always tried in the configured order, because often only the first resolver knows internal
 names.
+
+If a later resolver replies NXDOMAIN, the relay still gives each earlier one up to 5 seconds. A resolver that
+has been silent that long gets only 0.1 seconds during the next 30 seconds. If none replies within 10 seconds,
+the relay returns SERVFAIL.
 """
 
 import asyncio

@@ -2,6 +2,15 @@
 
 dnsmasq runs as an unprivileged user and cannot read the daemon's private directory. Each dnsmasq therefore
 has its own configuration directory, which outlives the daemon.
+
+SIGHUP ends no DHCPv4 lease, and an old lease would keep its client's name in DNS and withhold the address
+from a new client. A reload therefore suffices only for new reservations, options and DNS names. Other changes
+need a restart, and so does a device that was created again, because the DHCP socket can stay bound to the
+deleted one.
+
+After a restart, the daemon empties the namespace's neighbour cache, because an address may have moved.
+
+The file `loaded` is absent during a change, so a crash at that time leads to a restart.
 """
 
 import errno

@@ -1,7 +1,8 @@
 """Keep the connections that are open through a DNAT rule of the host when their VMs leave the Linux bridge.
 
 The switch learns where to send the replies from a packet of the client, but the server may send first. Before
-a move, the daemon therefore shows the switch a request of each connection. See docs/design/adoption.md.
+a move, the daemon therefore shows the switch a request of each connection. See
+`features/adoption/__init__.py`.
 """
 
 import logging

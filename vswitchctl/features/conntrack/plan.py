@@ -1,4 +1,33 @@
-"""List the open connections that a change would cut, and report the cases that cannot be predicted."""
+"""List the open connections that a change would cut, and report the cases that cannot be predicted.
+
+A host reads its conntrack entries only if the change can cut a connection. It examines at most 50,000
+entries, and lists at most 2,000 connections.
+
+If a new route diverts only traffic that NAT tracks, the plan lists just the connections with its destination.
+
+A connection is identified by the addresses of its two sockets, so it counts once although several zones and
+hosts track it. If a NAT router loses its zone, a connection may survive when its client sends first, and is
+therefore listed as unknown. Outbound UDP only pauses, as after any timeout of NAT, and a translation that
+either side restores is not listed. A connection of a removed port forward that did not translate the port is
+unknown too, because the server's next packet restores it as an outbound connection.
+
+Changed paths
+-------------
+A connection is at risk if it loses a path, or if it will cross a part that its network has not used, namely a
+VLAN ID, a NIC, a bond or the end of a tunnel. No probe can decide that, because a host sends nothing in a
+VLAN before it has it. A detour across known parts does not count, and neither does a gateway that moves to
+another host.
+
+Replies from a LAN are routed on the active gateway host, so only the host that translates a connection judges
+it. If an endpoint may forward the packets, their course is unknown and any changed part counts.
+
+Dead connections
+----------------
+The plan leaves a conntrack entry out if the present ACLs of the other end deny it, if a FIN has no answer, if
+its VM on this host is stopped, or if nothing can have its peer's address. Anything else would take a probe,
+and a plan sends no packets to endpoints. A host knows only its own entries, so it still lists a connection
+whose FIN has not reached it.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

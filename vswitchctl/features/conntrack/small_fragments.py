@@ -1,6 +1,11 @@
 """Lower the minimum IP fragment size of the userspace datapath, so that ACLs and NAT work with small MTUs.
 
 ovs-vswitchd loses this setting when it exits, and when the last bridge of the datapath is deleted.
+
+By default, the userspace datapath treats an IPv4 fragment below 1,200 bytes as invalid unless it is the last,
+which breaks ACLs and NAT on paths with a smaller MTU. The daemon lowers that minimum to 400 bytes, the least
+that `dpctl/ipf-set-min-frag` allows. Because the value applies to the whole datapath, it does so only if the
+administrator has not changed it.
 """
 
 from collections.abc import Callable, Mapping

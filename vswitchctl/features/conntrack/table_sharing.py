@@ -1,4 +1,30 @@
-"""Keep the connection limits of one datapath. See "Connection limits" in docs/design/acls.md."""
+"""Keep the connection limits of one datapath.
+
+The daemon enforces a tenant's quota with a limit on each zone, and redistributes it every 10 seconds.
+
+Why the kernel has limits only on demand
+----------------------------------------
+The userspace datapath keeps a counter for each limited zone, but the kernel keeps a list of its connections.
+For a new connection, it looks up every entry of that list under a spinlock (`__nf_conncount_add` in
+`net/netfilter/nf_conncount.c`). It does so at most once per timer tick, so the connection rate suffers less
+than the latency of all packets on that CPU.
+
+By default, the kernel's limits therefore begin when half of the table is in use, and end below three eighths.
+That has these risks:
+
+- The table fills between two checks. The daemon reads `nf_conntrack_count` so often that a million new
+  connections per second cannot exceed five eighths. For an empty table of 262,144 entries, that is every 160
+  ms, and the shortest interval is 20 ms.
+- The kernel does not count connections from before a limit. The limits divide only the free half, so a tenant
+  can add a quarter of the table to what it had.
+- A busy server gets the share of an idle one. After setting the first limits, the daemon lists the table once
+  and gives the spare entries to the busiest zones.
+- The table fills up to seven eighths all the same. A tenant that holds more than three quarters is cut back
+  to half, because established connections would stay for five days. The entries that would expire first are
+  deleted.
+- Ended connections stay in the kernel's list, and count against the next limit. Each query removes a few, so
+  the daemon queries an unlimited zone for as long as its count falls.
+"""
 
 import logging
 import math

@@ -24,5 +24,6 @@ The election uses these terms:
 
 `elector.py` keeps this state, and `compile_active_gateway.py` turns it into the role of each gateway.
 Separately, `loops.py` and `bpdus.py` look for loops, and the two files of announcements tell the physical
-switches where an address has moved. See docs/design/routing.md and docs/design/physical-lan.md.
+switches where an address has moved. `topology/graph/physical_lans.py` explains the paths, and
+`openflow_apps/lan/__init__.py` lists every frame that is sent to a LAN. See docs/design/routing.md.
 """

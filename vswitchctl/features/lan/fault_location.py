@@ -2,6 +2,28 @@
 
 A probe that gets no reply says nothing about the place of the fault. A host therefore blames its own uplink
 only if nothing replies to it, while a witness reports that the LAN works and only this uplink is missing.
+
+An uplink can keep its carrier and still lose one direction, one VLAN or everything. A host blames its own
+uplink in a network only if both of these hold:
+
+- In two rounds of probes, neither another host nor a next hop replies to it.
+- A *witness* misses this uplink, although a third host or a next hop replies to the witness in that network.
+  If the uplink is silent in all of its networks, a witness in any one is enough.
+
+A dead peer or router leaves no witness, or leaves a reply, and so moves nothing. A host that stops hearing a
+peer sends it a notice, so that both probe at once if only one direction has failed. Next hops get ARP
+requests or neighbour solicitations from the probes' own MAC address and a link-local address, which works on
+an avoided uplink too.
+
+Some routers ignore an ARP request from outside their subnet. A next hop that has not answered one since the
+daemon's start therefore also gets an ARP probe from 0.0.0.0, and after an unanswered attempt none for a
+minute. It can take the probe for a conflict if it boots at that moment, which needs an outside network in
+which no other host replies.
+
+The host reports a silent uplink only in the networks that have a detour, so these reports never make all
+uplinks fail. The detour lasts until the uplink gets a reply, even if the witness disappears or the daemon
+restarts. Without a detour, the verdict only keeps the host from running the gateway. It then needs a next
+hop, because the report of a dead witness stays in the database, and nothing else could end the verdict.
 """
 
 from collections.abc import Collection, Iterator, Mapping

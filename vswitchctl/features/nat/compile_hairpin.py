@@ -1,4 +1,7 @@
-"""Collect the denials that must hold although NAT hides the sender. See docs/design/acls.md."""
+"""Collect the denials that must hold although NAT hides the sender.
+
+`openflow_apps/nat/hairpin.py` explains the design.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

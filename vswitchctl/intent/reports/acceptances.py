@@ -1,6 +1,13 @@
 """Store the warnings that operators have accepted.
 
 Each is a row in table Cluster_Record. Only members can write that table, and every host replicates them.
+
+An acceptance is not a key of the topology file, because warnings about hosts belong to no topology, and a new
+key would need all hosts to be upgraded. It outlasts an absent warning. A restore replaces the acceptances,
+whereas the rollback of a `destroy` brings none back. A site can have 10,000, and tenants neither read nor
+change them.
+
+A host that boots without the database shows accepted warnings until it reconnects.
 """
 
 import json

@@ -1,6 +1,16 @@
 """Speed up validation by skipping the VMs and namespaces that a change cannot affect.
 
 This applies to the layout checks, which are the checks that do not read ACLs or groups.
+
+An edit of ACLs or groups skips them altogether.
+
+If only VMs, namespaces and their links have changed, the parser and `prepare` run the layout checks on a
+reduced copy of the topology. It keeps the changed endpoints, those on which a uniqueness check, a reference
+or a warning depends, and enough others to preserve the paths and MTUs of each network.
+
+If the copy has an error or different warnings, the daemon validates the whole topology, so every message that
+a user sees comes from a complete check. A topology with `min_rate` is never reduced, because all guaranteed
+rates must be added up.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,7 @@
-"""Query the denials that must hold although NAT hides the sender. See docs/design/acls.md."""
+"""Query the denials that must hold although NAT hides the sender.
+
+`openflow_apps/nat/hairpin.py` explains the design.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
