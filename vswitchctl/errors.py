@@ -5,13 +5,14 @@
 - An `InternalError` is a defect in vswitchctl.
 """
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 __all__ = [
     "Aborted",
     "AppFailed",
     "ApplyError",
     "Conflict",
+    "ConsentRequired",
     "Forbidden",
     "InternalError",
     "InvalidTopology",
@@ -57,6 +58,14 @@ class Conflict(UserError):
 
 class Outdated(Conflict):
     """The topology has changed since the caller read it."""
+
+
+class ConsentRequired(Conflict):
+    """A change would harm something that it does not name. `harms` has the warnings that are not accepted."""
+
+    def __init__(self, message: str, remedy: str = "", harms: tuple[Any, ...] = ()) -> None:
+        super().__init__(message, remedy)
+        self.harms = harms
 
 
 class NotFound(UserError):

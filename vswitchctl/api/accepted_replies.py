@@ -12,7 +12,7 @@ def plan_with_acceptances(plan: PlanView, acceptances: Acceptances) -> PlanView:
     accepted = []
     for warning in sorted(plan.warning_details, key=lambda warning: rank(warning.code)):
         key = WarningKey(warning.code, plan.topology, warning.entity)
-        reason = accepted_reason(acceptances, key, warning)
+        reason = "" if warning.consent else accepted_reason(acceptances, key, warning)
         if reason:
             accepted.append(warning.model_copy(update={"accepted": reason}))
         else:

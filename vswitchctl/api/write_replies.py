@@ -3,7 +3,8 @@
 The change runs in the background. The client chooses whether the reply waits for the change to finish.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from functools import partial
 from http import HTTPStatus
 from typing import Annotated, Any, Final
 
@@ -11,11 +12,16 @@ from anyio import CapacityLimiter
 from fastapi import Depends, Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
+from vswitchctl.api.fan_out import peers_of
+from vswitchctl.api.harms import ask_other_hosts
 from vswitchctl.api.host import Host
 from vswitchctl.api.middleware.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response
 from vswitchctl.api.request_findings import request_findings
 from vswitchctl.api.routes.operations import wait_for_end
+from vswitchctl.changes.harms.guard import HarmGuard
+from vswitchctl.changes.requests import ChangeRequest
+from vswitchctl.model.consent import Consent
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
 
@@ -33,6 +39,13 @@ Wait = Annotated[
         le=MAX_WRITE_WAIT,
         description="The number of seconds to wait for the operation to finish. If the operation is still "
         "running after this time, the reply has the status 202 and the operation continues.",
+    ),
+]
+Accept = Annotated[
+    tuple[str, ...],
+    Query(
+        description="A harm that you accept for this change. Give the `consent` of a warning in the plan, or "
+        "its `code` to accept that harm whatever it hits. Without it, the request fails with the status 409.",
     ),
 ]
 LOCATION: Final = {"Location": {"description": "The URL of the operation.", "schema": {"type": "string"}}}
@@ -71,6 +84,12 @@ class Write:
         """Return the required topology version. `If-None-Match: *` concerns the entity, not its topology."""
         expected = self.expected(topology)
         return None if self.condition.absent and not expected else expected
+
+    def apply(self, asked: ChangeRequest, accept: Iterable[str], **options: Any) -> OperationView:
+        """Store a user's change, unless it has a harm that is not accepted. See `TopologyWriter.apply`."""
+        ask = partial(ask_other_hosts, peers_of(self._request))
+        guard = HarmGuard(self.host.planner, asked, Consent(accept), ask)
+        return self.host.writer.apply(asked, guard=guard, **options)
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
         """Start a topology change, and return the HTTP reply.

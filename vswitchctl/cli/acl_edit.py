@@ -11,7 +11,13 @@ from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.audit_commands import add_audit_commands
 from vswitchctl.cli.common.complete import TopologyArgument
-from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
+from vswitchctl.cli.common.context import (
+    AcceptOption,
+    JsonOption,
+    OutOrFormatOption,
+    TimeoutOption,
+    WaitOption,
+)
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_findings, print_json
 from vswitchctl.cli.common.output_file import printed_to
@@ -97,6 +103,7 @@ def put(
     name: NameArgument,
     file: EntryArgument,
     dry_run: DryRunOption = False,
+    accept: AcceptOption = None,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
     verbose: VerboseOption = False,
@@ -108,7 +115,13 @@ def put(
             _, stored = read_current(client, topology)
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
         plan = announce_interruptions(lambda: plan_current_policy(client, topology, change), err=json)
-        finish(client, client.change_policy(topology, change), timeout if wait else None, json, plan)
+        finish(
+            client,
+            client.change_policy(topology, change, accept=accept or ()),
+            timeout if wait else None,
+            json,
+            plan,
+        )
 
 
 def remove(
@@ -116,6 +129,7 @@ def remove(
     topology: TopologyArgument,
     name: NameArgument,
     dry_run: DryRunOption = False,
+    accept: AcceptOption = None,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
     verbose: VerboseOption = False,
@@ -128,4 +142,9 @@ def remove(
             client.policy(topology, change.section, name)
             _, stored = read_current(client, topology)
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
-        finish(client, client.change_policy(topology, change), timeout if wait else None, json)
+        finish(
+            client,
+            client.change_policy(topology, change, accept=accept or ()),
+            timeout if wait else None,
+            json,
+        )

@@ -9,7 +9,7 @@ from vswitchctl.cli import init_files
 from vswitchctl.cli.apply import TIMEOUT, confirm, finish
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import context
-from vswitchctl.cli.common.context import JsonOption, TimeoutOption, YesOption
+from vswitchctl.cli.common.context import AcceptOption, JsonOption, TimeoutOption, YesOption
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import print_lines
 from vswitchctl.cli.plan import VerboseOption
@@ -35,6 +35,7 @@ def adopt(
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Overwrite an existing file.")] = False,
     yes: YesOption = False,
+    accept: AcceptOption = None,
     timeout: TimeoutOption = TIMEOUT,
     verbose: VerboseOption = False,
     json: JsonOption = False,
@@ -53,8 +54,10 @@ def adopt(
         print_lines([f"Wrote {file}, which you can edit and apply like any topology file."], err=json)
         print_lines([f"note: {note}" for note in proposal.checks], err=json)
         document, plan = plan_file(client, file, verbose=verbose)
-        confirm(plan, f"Adopt '{name}'?", yes, json, verbose, document)
-        operation = client.apply(document, name=plan.topology, expected_generation=plan.generation)
+        accepted = confirm(plan, f"Adopt '{name}'?", yes, json, verbose, document, accept)
+        operation = client.apply(
+            document, name=plan.topology, expected_generation=plan.generation, accept=accepted
+        )
         finish(client, operation, timeout, json, plan)
         all_answer = _check_vms(client, plan.topology, err=json)
         print_faults(client, plan.topology, plan.generation, operation.generation)

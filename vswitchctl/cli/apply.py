@@ -15,7 +15,14 @@ from vswitchctl.api_client.client import lost_progress
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.absence import describe_absence
-from vswitchctl.cli.common.context import FileArgument, JsonOption, TimeoutOption, WaitOption, YesOption
+from vswitchctl.cli.common.context import (
+    AcceptOption,
+    FileArgument,
+    JsonOption,
+    TimeoutOption,
+    WaitOption,
+    YesOption,
+)
 from vswitchctl.cli.common.document import plan_file
 from vswitchctl.cli.common.output import (
     ask_yes_or_no,
@@ -27,7 +34,7 @@ from vswitchctl.cli.common.output import (
     print_text,
 )
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.cli.plan import VerboseOption, show_plan
+from vswitchctl.cli.plan import VerboseOption, accept_harms, show_plan
 from vswitchctl.cli.undone_text import needs_overwrite, print_undone
 from vswitchctl.errors import RetryableError, Unreachable, UserError
 from vswitchctl.runtime.plurals import counted
@@ -80,6 +87,7 @@ def apply(
             ),
         ),
     ] = False,
+    accept: AcceptOption = None,
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
@@ -97,7 +105,7 @@ def apply(
                 "nothing was applied, because the file would undo changes that were made by other means",
                 "to undo them, add --overwrite",
             )
-        confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose, document)
+        accepted = confirm(plan, f"Apply '{plan.topology}'?", yes, json, verbose, document, accept)
         operation = client.apply(
             document,
             name=plan.topology,
@@ -105,6 +113,7 @@ def apply(
             confirm=within,
             file=file,
             overwrite=undoes_edits,
+            accept=accepted,
         )
         finish(client, operation, timeout if wait else None, json, plan)
         if wait:
@@ -141,13 +150,25 @@ def destroy(
 
 
 def confirm(
-    plan: PlanView, question: str, yes: bool, json: bool, verbose: bool = False, document: object = None
-) -> None:
-    """Show the planned changes, and ask the user for confirmation unless --yes is given.
+    plan: PlanView,
+    question: str,
+    yes: bool,
+    json: bool,
+    verbose: bool = False,
+    document: object = None,
+    accept: list[str] | None = None,
+) -> list[str]:
+    """Show the planned changes, ask for confirmation unless --yes is given, and return the accepted harms.
 
     When applying the changes, the caller must check that the topology was not edited during the prompt.
     """
     show_plan(plan, err=json, verbose=verbose, document=document)
+    accepted = accept_harms(plan, accept)
+    _ask(plan, question, yes)
+    return accepted
+
+
+def _ask(plan: PlanView, question: str, yes: bool) -> None:
     declared_changes = () if plan.declared is None else plan.declared.changes
     changes_hosts = bool(plan.changes or plan.flows)
     if yes or not (changes_hosts or declared_changes):

@@ -1,5 +1,6 @@
 """The `node` commands, which show, add, change or remove one namespace or VM of an applied topology."""
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -9,7 +10,13 @@ lazy import yaml
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.complete import TopologyArgument
-from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption
+from vswitchctl.cli.common.context import (
+    AcceptOption,
+    JsonOption,
+    OutOrFormatOption,
+    TimeoutOption,
+    WaitOption,
+)
 from vswitchctl.cli.common.list_command import add_list_command
 from vswitchctl.cli.common.output import print_document, print_json, print_text
 from vswitchctl.cli.common.output_file import printed_to
@@ -81,6 +88,7 @@ def put(
     name: NameArgument,
     file: FileArgument,
     dry_run: DryRunOption = False,
+    accept: AcceptOption = None,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
     verbose: VerboseOption = False,
@@ -104,6 +112,7 @@ def put(
         document=document,
         source=source,
         dry_run=dry_run,
+        accept=accept or (),
         timeout=timeout if wait else None,
         json=json,
         verbose=verbose,
@@ -115,6 +124,7 @@ def remove(
     topology: TopologyArgument,
     name: NameArgument,
     dry_run: DryRunOption = False,
+    accept: AcceptOption = None,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
     verbose: VerboseOption = False,
@@ -131,6 +141,7 @@ def remove(
         document=None,
         source="",
         dry_run=dry_run,
+        accept=accept or (),
         timeout=timeout if wait else None,
         json=json,
         verbose=verbose,
@@ -144,6 +155,7 @@ def _change_node(
     document: NodeDocument | None,
     source: str,
     dry_run: bool,
+    accept: Sequence[str],
     timeout: float | None,
     json: bool,
     verbose: bool,
@@ -153,7 +165,7 @@ def _change_node(
             announced = announce_interruptions(
                 lambda: client.plan_node(topology, name, document, brief=True), err=json
             )
-            operation = client.change_node(topology, name, document, source=source)
+            operation = client.change_node(topology, name, document, source=source, accept=accept)
             finish(client, operation, timeout, json, announced)
             return
         plan = client.plan_node(topology, name, document)

@@ -30,6 +30,7 @@ from vswitchctl.cli.rule_hits_text import rule_hit_lines
 from vswitchctl.cli.undone_text import print_undone
 from vswitchctl.cli.warning_text import accepted_lines, new_warnings, plan_notes
 from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.model.consent import Consent, accept_options, exact_values
 from vswitchctl.runtime.control_characters import escape_line
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.runtime.plurals import counted
@@ -93,6 +94,12 @@ def show_plan(view: PlanView, *, err: bool = False, verbose: bool = False, docum
     else:
         lines = (*_declared_lines(view, verbose), *_closing_lines(view, verbose, document))
         print_lines(map(without_styles, lines), err=err)
+
+
+def accept_harms(view: PlanView, accept: Sequence[str] | None) -> list[str]:
+    """Return the values that accept a plan's harms and no others. Raise ConsentRequired if one is missing."""
+    Consent(accept or ()).require(view.warning_details)
+    return exact_values(view.warning_details)
 
 
 def announce_interruptions(make_plan: Callable[[], PlanView], *, err: bool) -> PlanView | None:
@@ -192,6 +199,8 @@ def _flow_and_address_lines(view: PlanView, named_elsewhere: Collection[str] = (
 def _warning_lines(view: PlanView, document: object, verbose: bool) -> Iterator[Line]:
     for warning in new_warnings(view, document, verbose=verbose):
         yield [("warning: ", "yellow"), (warning, "")]
+    if options := accept_options(view.warning_details):
+        yield [("This change harms something that it does not name, and needs ", ""), (options, "bold")]
     for note in plan_notes(view):
         yield [(f"note: {note}", "")]
     if verbose:

@@ -67,8 +67,10 @@ class Stack:
     def json(self, *arguments: str, code: int = 0) -> Any:
         return json.loads(self.cli(*arguments, "--json", code=code))
 
-    def apply(self, file: Path) -> None:
-        self.cli("apply", str(file), "--yes", "--overwrite")
+    def apply(self, file: Path, accept: str = "") -> None:
+        """Apply a file. `accept` has the codes of its harms, separated by spaces."""
+        options = [f"--accept={code}" for code in accept.split()]
+        self.cli("apply", str(file), "--yes", "--overwrite", *options)
 
     def vsctl(self, *arguments: str, check: bool = True) -> str:
         return run(

@@ -24,6 +24,7 @@ from vswitchctl.http_server.limits import MAX_BODY_BYTES, ApiLimits
 from vswitchctl.http_server.protocol import PeerCheckedProtocol
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.tokens import Role
+from vswitchctl.model.views.warnings import WarningView
 
 API = Path(problems.__file__).parent
 LIMITS = ApiLimits(rate=0.001, burst=3, body=0.1)
@@ -88,6 +89,14 @@ def _failed_apply(world: World) -> httpx.Response:
     return world.put(body)
 
 
+def _unaccepted_harm(world: World) -> httpx.Response:
+    harm = WarningView(code="lan-cut-off", message="the PC loses NAT", consent="lan-cut-off:1f")
+    world.monkeypatch.setattr(
+        world.api.service, "apply", lambda *_, guard, **__: guard.consent.require([harm])
+    )
+    return world.put()
+
+
 def _taken_token(world: World) -> httpx.Response:
     wanted = {"name": "ci", "role": "viewer"}
     assert world.http.post("/tokens", json=wanted).status_code == 201
@@ -139,6 +148,10 @@ CASES: dict[str, tuple[Bring, tuple[str, ...]]] = {
         ("topology 'pair'", "is at generation 1", '"one"', "fetch the current version of the topology"),
     ),
     "conflict 409": (_taken_token, ("token 'ci'", "revoke")),
+    "consent-required 409": (
+        _unaccepted_harm,
+        ("the PC loses NAT", "lan-cut-off:1f", "add --accept lan-cut-off"),
+    ),
     "forbidden 403": (
         lambda world: world.by_tcp(world.api.secret(Role.VIEWER), "/tokens"),
         ("GET /api/v1/tokens", "needs the role admin", "vswitchctl token create --role admin"),

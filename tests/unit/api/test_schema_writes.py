@@ -68,6 +68,7 @@ KNOWN = {
     "format": ["json", "ndjson", "ofctl", "sse"],
     "sort": ["packets", "table", "none"],
     "limit": [1],
+    "accept": ["lan-cut-off"],
     "kind": ["drift", "operation.done"],
     "from": ["web1:eth0"],
     "source": ["client:eth0"],

@@ -8,11 +8,11 @@ lazy from pydantic import ValidationError
 from vswitchctl.cli.apply import TIMEOUT, finish
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.complete import TopologyArgument
-from vswitchctl.cli.common.context import JsonOption, TimeoutOption, WaitOption, YesOption
+from vswitchctl.cli.common.context import AcceptOption, JsonOption, TimeoutOption, WaitOption, YesOption
 from vswitchctl.cli.common.output import note_line, print_text, require_consent, warning_line
 from vswitchctl.cli.common.policy_plan import plan_policy_change, read_current
 from vswitchctl.cli.node import DryRunOption, exit_with_plan
-from vswitchctl.cli.plan import VerboseOption, announce_interruptions, show_plan
+from vswitchctl.cli.plan import VerboseOption, accept_harms, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
 from vswitchctl.model.ip_protocols import SCTP
 from vswitchctl.shell_words import shell_word
@@ -74,6 +74,7 @@ def add(
     log: Annotated[bool, typer.Option("--log", help="Log the matching packets.")] = False,
     description: Annotated[str, typer.Option(metavar="TEXT", help="A comment on the rule.")] = "",
     dry_run: DryRunOption = False,
+    accept: AcceptOption = None,
     yes: YesOption = False,
     wait: WaitOption = True,
     timeout: TimeoutOption = TIMEOUT,
@@ -122,15 +123,17 @@ def add(
         if dry_run:
             exit_with_plan(plan_policy_change(client, stored, change), json, verbose)
         plan = None
+        accepted = accept or []
         if is_first_of_direction:
             plan = plan_policy_change(client, stored, change)
             show_plan(plan, err=json, verbose=verbose)
+            accepted = accept_harms(plan, accept)
             require_consent("Add the rule?", yes)
         elif rule.action != "allow":
             plan = announce_interruptions(
                 lambda: plan_policy_change(client, stored, change, impact=False), err=json
             )
-        operation = client.change_policy(topology, change, expected_generation=generation)
+        operation = client.change_policy(topology, change, accept=accepted, expected_generation=generation)
         if not json:
             print_text(f"added rule {number} to ACL {name}: {action} {direction} {rule_words(rule)}")
         finish(client, operation, timeout if wait else None, json, plan)

@@ -61,6 +61,14 @@ JsonOption = Annotated[
     bool, typer.Option("--json", help="Print the result as JSON.", callback=_remember_json, is_eager=True)
 ]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+AcceptOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--accept",
+        metavar="CODE",
+        help="Accept the harm with this code, for this change only. You can repeat the option.",
+    ),
+]
 WaitOption = Annotated[
     bool,
     typer.Option(

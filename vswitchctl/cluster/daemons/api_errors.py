@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from vswitchctl.errors import (
     Conflict,
+    ConsentRequired,
     Forbidden,
     InternalError,
     InvalidTopology,
@@ -23,6 +24,7 @@ from vswitchctl.errors import (
 )
 from vswitchctl.model.views.api_requests import UNREACHABLE_HOSTS_HEADER
 from vswitchctl.model.views.common import Problem
+lazy from vswitchctl.model.views.warnings import WarningView
 lazy from vswitchctl.topology.document import Finding
 
 _ERRORS: dict[str, type[VswitchctlError]] = {
@@ -102,6 +104,9 @@ def error_from_problem(problem: Problem) -> VswitchctlError:
     kind = problem.type.rpartition(":")[2]
     if kind == "invalid-topology":
         return InvalidTopology(tuple(_parse_finding(item) for item in problem.findings))
+    if kind == "consent-required":
+        harms = (WarningView.model_validate(item) for item in problem.findings if "code" in item)
+        return ConsentRequired(problem.detail, problem.remedy, tuple(harms))
     texts = [f"{item.get('path', '')}: {item.get('message', '')}" for item in problem.findings]
     message = " · ".join([problem.detail or problem.title, *texts])
     # Treat every HTTP 404 as NotFound, whatever error type the reply names.
