@@ -4,6 +4,11 @@ Every flow that overrides a verdict matches the audited port: `in_port` in the o
 in the inbound tables. No register says that a packet is audited, so audit mode cannot affect another port.
 
 The record is table audit_record. Each of its entries is a learned flow that counts one kind of denied packet.
+
+For an audited interface, a flow above each drop in the ct, acl and commit tables loads the interface, the
+direction and the reason into `scratch`, and resubmits the packet to table audit_key. Table audit_key adds the
+server's port or the ICMP type to `scratch`. The resubmitting flow then forwards the packet. An interface can
+have 1,024 entries.
 """
 
 from collections.abc import Iterator

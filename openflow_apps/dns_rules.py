@@ -2,7 +2,7 @@
 
 The DNS relay stores the addresses of each name in table dns_learned, and knows nothing about rules. These
 flows read that table, and leave the name in a register that the flows of the ACL app match. A connection
-keeps its name in ct_label, so that it outlives the address. See docs/design/dns-rules.md.
+keeps its name in ct_label, so that it outlives the address. See `features/dns_rules/__init__.py`.
 """
 
 from collections.abc import Iterator, Sequence

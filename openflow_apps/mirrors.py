@@ -2,6 +2,9 @@
 
 Each sensor has a pseudo port, which is a port number without a real port. A packet with this number in
 `OUT_PORT` is copied to the sensor in table mirror_once, unless it was already copied at its sender.
+
+    classify --> mirror_from --(clone)--> output, in the sensor's network     sent, before port security
+    output ---> mirror_to ---> mirror_once --(clone)--> output                received, after it has left
 """
 
 from collections.abc import Iterator, Sequence

@@ -4,7 +4,7 @@ The guard is table exit_guard. It drops the packets to the host's own addresses,
 and to private prefixes, except for replies and forwarded ports.
 
 The host masquerades the packets, so other hosts would take them for the host's own. These flows do not depend
-on the host's firewall or on the daemon. See docs/design/through-host.md.
+on the host's firewall or on the daemon. See `features/through_host/__init__.py`.
 """
 
 from collections import defaultdict

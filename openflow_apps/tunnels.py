@@ -5,6 +5,13 @@ LOCAL port, which has the tunnel's IP address. It drops all other frames, becaus
 directly from the NIC.
 
 Other bridges drop forged tunnel packets (see `features/tunnels/forged_packets.py`).
+
+`LOCAL` is the underlay bridge's own device, which has the host's address and stays down. When a flow outputs
+a frame to `LOCAL`, Open vSwitch decapsulates tunnel packets and learns the MACs of neighbours. The `LOCAL`
+port sends tunnel packets, and the ARP requests and neighbour solicitations of Open vSwitch.
+
+On the kernel datapath, table underlay handles the untagged frames of a trunk that is `shared_with_host`.
+These untagged frames pass only between the uplink and the port that the host uses instead of the uplink.
 """
 
 from collections.abc import Iterable, Iterator

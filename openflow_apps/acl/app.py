@@ -14,6 +14,10 @@ connections, including their replies.
 Open vSwitch cannot match the TCP or UDP ports of an IP fragment. Stateful rules therefore match the ports or
 the ICMP type that conntrack reports. Open vSwitch 3.1 reports them only for the first fragment. Later
 fragments are allowed, because they are useless without the first.
+
+Registers pass through conntrack unchanged, so selecting the ACLs before it could leave an outdated `acl_set`.
+With this order of the tables, the ACLs of an interface can change without the loss of a packet. A packet
+skips the rules if its interface's last ACL was removed while the packet was in conntrack.
 """
 
 from collections.abc import Iterator

@@ -18,6 +18,14 @@ decide which side is the client.
 
 The register `ASKING` marks the simulated client packet with which the daemon checks the ACLs. In ct_mark,
 `ASKED` marks a connection that awaits the reply to a probe, and `TOLD` means that the ACL action is `reject`.
+
+    server --- segment ---------> denied, because conntrack does not know it; the daemon gets a copy
+    daemon --- empty segment ---> conntrack and the ACLs, as the client; commits it as blocked
+    daemon --- old segment -----> client, as the server, if the ACLs have allowed it
+    client --- ACK -------------> clears the marks, and the server's retransmission passes
+
+The recovery stops if conntrack knows the connection by the second step, as after a live migration. Its
+packet-ins are limited like all others. A lost UDP connection resumes when its client sends again.
 """
 
 from collections.abc import Iterator

@@ -11,6 +11,10 @@ does not know the TCP sequence numbers. The transfer therefore has three steps:
 
 In ct_mark, `CARRIED` marks a placeholder, `RENEWED` marks a real entry that still needs the two ACKs, and
 `FROM_PORT` marks a connection that the VM opened.
+
+A port has these flows only while its zone contains transferred connections.  UDP and ICMP have no sequence
+numbers, so their transferred connections work at once. The kernel datapath imports all connections through
+netlink, and needs no such flows.
 """
 
 from collections.abc import Iterator

@@ -4,6 +4,10 @@ dnsmasq's traffic stays on its bridge, so all instances can use the same MAC add
 
 ACLs do not filter this traffic. To prevent misuse as a router, dnsmasq may send only from its own IP
 addresses.
+
+The frames between the service and its endpoints have the value 255 in the register `mesh`. They bypass the
+ACLs and never leave through a link, so a client gets exactly one reply. The service's port accepts no other
+frames.
 """
 
 from collections.abc import Iterator

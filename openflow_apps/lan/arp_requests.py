@@ -14,6 +14,9 @@ active host repeats that request as the gateway, and shares each reply with the 
 Most machines answer the standby host's own request too. Flows repeat the request and share the reply, so the
 active host's daemon need not run. A host that is about to give the gateway up, or that receives nothing, asks
 like a standby host.
+
+The unused target MAC address of a standby host's request tells the active host for which gateway address it
+should repeat the request. Endpoints get the requests of other hosts as those of their local gateway.
 """
 
 from collections.abc import Iterator, Sequence

@@ -8,6 +8,15 @@ receive, so traffic continues during a failover. Their requests never use the ga
 the source, because they would act as announcements (see `arp_requests.py`).
 
 The hosts monitor each other with IEEE 802.1ag heartbeats (`cfm_mpid` in ovs-vswitchd.conf.db(5)).
+
+Table lan_from replaces the per-host MAC address with the shared one, and table lan_to does the reverse:
+
+    LAN --(to this host's MAC)--> lan_from --(to the shared MAC)--> router
+    LAN <-(from this host's MAC)-- lan_to <--(from the shared MAC)-- router
+
+A frame from an uplink enters table lan_from only if several hosts share the LAN and the frame's network has a
+gateway. A standby host routes a packet for its own MAC address, because a neighbour may still have that
+address cached. From a request for the gateway's address, it only learns the sender.
 """
 
 from collections.abc import Collection, Iterator, Sequence

@@ -11,6 +11,16 @@ floating IP is translated on its VM's host.
 
 In a `SwitchNat`, `answers` is true on the active gateway host, and `host` is that host's MAC address.
 `router` is the router's ID, and `outer` is a second router ID that stands for the outside network.
+
+    out:  route --> l2_lookup (placeholder MAC) --> nat_out --ct--> nat_out_done --> next hop or neighbour
+    in:   route (outside network) --> nat_in --ct--> nat_in_done --> route (the router) --> endpoint
+
+A packet for a next hop in the outside network gets a placeholder MAC address on the bridge that routes it,
+which identifies both the router and the next hop. Table l2_lookup drops such a packet if it arrives from the
+uplink, unless several hosts share the LAN and another may have routed it. A standby host does not translate
+it, but sends it to that address, which the active gateway host announces.
+
+Table route checks the TTL and the path MTU before NAT, so ICMP errors quote the untranslated packet.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

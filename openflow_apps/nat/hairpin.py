@@ -26,6 +26,15 @@ The flows do not know on which of the host's addresses a forward listens, and co
 link of an adopted network, they also cannot recognize the replies to the host's own connections. A denied VM
 therefore cannot send to the forwarded port of any such address, nor receive from it. On that link, the switch
 judges only TCP and UDP replies.
+
+Table hairpin_rules has a copy of the inbound IPv4 rules of each ACL set that table hairpin selects, up to the
+last rule that denies a named peer. The flows match the sender in `ct_nw_src` or by its MAC address, and the
+port in `scratch`. Such a denial sets `denied`, and counts and logs the packet. The rules for replies match
+the client in the packet's destination instead, and neither log nor count it.
+
+Fragments that conntrack considers invalid are dropped, because their ports are unknown. Conntrack has no
+entries for the link of an adopted network, so invalid ICMP fragments for the host's addresses pass there, and
+the port of a reply comes from the packet instead of its connection.
 """
 
 from collections.abc import Iterator, Sequence

@@ -6,6 +6,16 @@ A client's share is a hash of its address, combined with some bits of its source
 
 `load_share` stores the hash and the port bits in the register `scratch`. In table nat_target,
 `combining_flows` computes the exclusive or, and `_target_flows` then selects the target.
+
+A port forward has at least 16 shares. The bits of `scratch` hold these numbers:
+
+- Bits 0 to 15: The position of the port forward in its router.
+- Bits 16 to 31: The share, which begins as a hash of the source address (`multipath`).
+- Bits 32 to 47: As many bits of the source port as the share has, starting at bit 1. With `affinity: client`,
+  they are 0.
+
+OpenFlow has no exclusive or. For each bit of the port that is set, a flow therefore clears it, inverts the
+same bit of the share, and resubmits the packet.
 """
 
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,6 +4,14 @@ Each rate limit is an OpenFlow meter. A flow can have only one meter, so limitin
 two tables.
 
 Guaranteed rates use queues (see `vswitchctl/features/qos/compile_queues.py`).
+
+A meter drops excess frames before any other action runs, and counts Ethernet frames without the frame check
+sequence. Table qos_from sees neither the frames from links without limits, nor the requests that table arp_nd
+has answered. The kernel preserves a frame's queue number across conntrack and patch ports, and any egress
+port that has a queue with that number uses it.
+
+On the kernel datapath, a meter in the flood of a rewritten ARP or ND message can hang Open vSwitch, so a
+gateway's messages pass no inbound limit.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,18 @@
-"""Count each endpoint's traffic with the outside, in two tables whose flows do not forward."""
+"""Count each endpoint's traffic with the outside, in two tables whose flows do not forward.
+
+The QoS tables call them with `resubmit`, and then continue. Their flows have no actions, which a dump shows
+as `drop`, and exist only if the topology has an uplink, a Linux bridge or a router with an outside network.
+
+OpenFlow cannot match "any address but these". The inside addresses are therefore caught by flows of a higher
+priority, so that only the rest reaches the flow whose counter is read:
+
+    qos_from --> outside_from:  a tenant's network and an inside address?  yes: ends here, uncounted
+                                any other packet of this port              its counter is the result
+
+Besides the tenant's subnets, the unspecified, loopback, link-local, multicast and broadcast addresses count
+as inside. Table outside_to does the same for the source address of unicast frames. A flood has few lookups to
+spare, so broadcasts and multicasts skip it.
+"""
 
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_network

@@ -1,6 +1,9 @@
 """Storm control, which limits a port's broadcast, multicast and unknown unicast traffic.
 
 Each limit is an OpenFlow meter that drops excess packets.
+
+There is no default limit. Unknown unicast has a table of its own, because it can be recognised only after the
+lookup of the destination MAC address.
 """
 
 from collections.abc import Iterable, Iterator

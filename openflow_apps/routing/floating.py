@@ -3,6 +3,13 @@
 Replies to the gateway are broadcast, because any bridge may have sent the request.
 
 A bridge learns only the addresses that the topology allows. Port security blocks forged announcements.
+
+Table gateway fills table floating_learned on every bridge where packets enter the router, with two flows for
+each address, as in `next_hop.py`. After a failover, the announcement from the new interface replaces both at
+once. One MAC address can have at most 2048 flows there.
+
+One interface may declare an address that another lists in `allowed`. Packets then go to the declared MAC
+address, which counts as stale, until the switch learns one from an announcement.
 """
 
 from collections.abc import Iterator

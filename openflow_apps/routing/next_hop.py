@@ -4,6 +4,10 @@ The daemon sends the request, and the bridge with the uplink learns from the rep
 placeholder MAC address.
 
 The switch keeps using a stale address until it is refreshed, even if the daemon is stopped.
+
+The placeholder identifies the next hop within its network, so the packet is switched like any other frame
+until it reaches the uplink's bridge. A resynchronisation keeps the learned flows, so a restart of the daemon
+causes no new requests.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -8,6 +8,9 @@ and therefore passes a *notice* to the others, which is a copy for a multicast a
 
 The switch learns the source of a frame instead of the MAC address inside it. Table l2_learning has checked
 that source, so an answer cannot direct packets to an endpoint, to a group or back to the gateway.
+
+Notices have a table of their own, because the kernel datapath cannot pass a rewritten ARP or ND message to
+conntrack, to which table flood may lead.
 """
 
 from collections import defaultdict

@@ -5,6 +5,13 @@ running, so it forwards that request as unicast.
 
 Only broadcast and multicast requests from endpoints are suppressed. Unicast requests test reachability, so
 they pass unchanged.
+
+Gratuitous ARP and requests for undeclared addresses are flooded. So are the requests for a declared address
+that another interface lists in `allowed`, because the address may move. The flows match the network, so
+tenants with overlapping addresses get separate replies.
+
+Open vSwitch rewrites the option type of a neighbour solicitation on its slow path, which takes a few
+microseconds per solicitation.
 """
 
 from collections.abc import Iterator

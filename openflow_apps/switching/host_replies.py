@@ -2,6 +2,13 @@
 
 A DNAT rule of the host needs to see the replies, which br_netfilter ensures in a Linux bridge. See
 `features/adoption/__init__.py`.
+
+Table gateway learns a flow in table host_replies for each TCP or UDP packet that the host routes from the
+subnet of an adopted libvirt network back into it. It also looks up all other IPv4 packets within that subnet
+there. A learned flow matches the replies of one connection, and addresses them to the host's MAC address. A
+second flow with the port 0 matches the fragments of UDP replies. A flow of lower priority sets
+`served_by_host` for the other packets from the server's port to the same client, upon which table client_port
+reads their destination port.
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,6 +1,19 @@
 """The layer 2 switching app, which classifies VLANs, looks up MAC addresses, floods and tags frames.
 
 The app fills tables classify, l2_lookup, flood and output. A frame that matches no flow is dropped.
+
+Open vSwitch never sends a frame back through its ingress port, so one flow of table flood serves all ingress
+ports. A frame from outside the broadcast tree (`no_flood`) matches no flooding flow. Table output then drops
+that frame, because the table has no flow for port 0.
+
+In the datapath, all copies of a flood form one list of actions, and a meter that drops a packet ends that
+list. A port that exceeds its limit would therefore block the flood for all later ports. To keep the copies
+independent, table flood uses a `clone` for each port with limits, and for each link to a bridge with such
+ports.
+
+During a live migration, the VM's port on the destination host already has all its flows except those in
+l2_lookup. The destination host has one additional lookup flow with a higher priority. This additional flow
+delivers the VM's frames that the source host still receives and forwards over its link.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set

@@ -5,6 +5,18 @@ overrides an address in the topology.
 
 Each port can learn a limited number of addresses per network, so a MAC flooding attack affects only that
 port.
+
+The action `learn` does the work, so no packet goes to the daemon. Open vSwitch applies its limit for each
+cookie, and each combination of port and network has its own. If an address appears on another port, its flow
+is replaced at once and counts towards that port's limit. An entry expires 300 seconds after the last frame
+from its address, or when the flow that has learned it is deleted. A resynchronisation leaves it unchanged.
+
+Learned flows always point along the tree, so a frame cannot loop even if a bridge on its path has no learned
+flow and floods it.
+
+On the bridge of a declared endpoint, a flow also records that endpoint's address if it appears on a learning
+port, which reveals a second device. This does not affect forwarding, because table l2_lookup never looks up a
+declared address among the learned ones.
 """
 
 from collections.abc import Iterator, Mapping

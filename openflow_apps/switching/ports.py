@@ -1,6 +1,15 @@
 """The input and output flows of each switch port.
 
 The input flows assign a frame to a network. The output flows add a VLAN tag or a tunnel header if necessary.
+
+Each VLAN interface of a VM uses a pair of patch ports, both on the same bridge. Table classify removes the
+interface's tag from the TAP device's frames and sends them into the far patch port (`pop_vlan,output`). These
+frames return through the near patch port as the frames of an endpoint, and are dropped there if they have a
+second tag. Frames for the VLAN interface take the reverse path, and get their tag on the way to the TAP
+device (`push_vlan,set_field,output`).
+
+    TAP device --(pop_vlan)--> far patch port ~ near patch port --> classify, as the frame of an endpoint
+    TAP device <-(push_vlan)-- far patch port ~ near patch port <-- output
 """
 
 from collections.abc import Iterator

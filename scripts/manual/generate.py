@@ -9,6 +9,7 @@ from command_page import command_page
 from event_page import event_page
 from key_page import key_page
 from metric_page import metric_page
+from pipeline_page import pipeline_page
 from route_page import route_page
 from settings_page import settings_page
 
@@ -23,6 +24,7 @@ PAGES = {
     "docs/reference/metrics.md": metric_page,
     "docs/reference/routes.md": route_page,
     "docs/reference/settings.md": settings_page,
+    "vswitchctl/pipeline/PIPELINE.md": pipeline_page,
 }
 
 

@@ -1,9 +1,8 @@
-"""What PIPELINE.md shows of the tables that the switch fills itself: what it learned from these frames."""
+"""The tables that the switch fills itself get the reviewed flows from these frames."""
 
-import re
 from collections.abc import Callable
 
-from tests.support.samples.pipeline_document import DOCUMENT, SAMPLE, compiled, lines_of
+from tests.support.samples.pipeline_document import SAMPLE, assert_reviewed, compiled, lines_of
 from tests.support.simulation.reference import BROADCAST, Packet
 from tests.support.switch.instances import Ovs
 from tests.support.traffic.packets import frame
@@ -16,7 +15,7 @@ LINK, UPLINK = bytes.fromhex("81000014"), bytes.fromhex("810000c8")
 """Tags of network `lab`: on the link to br-b, and VLAN 200 of the uplink."""
 
 
-def test_what_the_switch_learns_is_as_shown(make_ovs: Callable[..., Ovs]) -> None:
+def test_what_the_switch_learns_is_as_reviewed(make_ovs: Callable[..., Ovs]) -> None:
     ovs, wanted = make_ovs(dummy=True), compiled(SAMPLE)
     gateway = load(SAMPLE).require().gateway_mac("lab")
     ovs.vsctl(
@@ -62,5 +61,4 @@ def test_what_the_switch_learns_is_as_shown(make_ovs: Callable[..., Ovs]) -> Non
         learned = lines_of((one.key, one.value) for one in driver.dump_tables("br0", LEARNED_IDS))
     finally:
         driver.close()
-    shown = re.findall(r"```learned\n(.*?)```", DOCUMENT.read_text(), re.S)
-    assert [line for _, line in learned] == [line for block in shown for line in block.splitlines()]
+    assert_reviewed("learned", learned)

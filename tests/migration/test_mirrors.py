@@ -112,7 +112,7 @@ def test_every_packet_arrives_before_and_after_the_source_migrates(lab: GuestLab
             replies = len(peer.echoes(0))
             until(lambda: len(peer.echoes(0)) > replies + 10, "the VM replies from its new host")
         # Duplicates are checked here, but not losses: the userspace datapath can drop any tunnel packet
-        # while a TAP device is created or deleted (docs/design/tunnels.md).
+        # while a TAP device is created or deleted (`features/tunnels/__init__.py`).
         assert set(sensor.echoes(8).values()) == set(sensor.echoes(0).values()) == {1}
     assert_every_packet_is_copied(lab, "peer", DB_ADDRESS)
     until(lambda: not mirror_faults(lab), "the mirrors are healthy")

@@ -8,4 +8,7 @@ These modules give the reasons for that shared behaviour:
 - `model/bounded_validation.py` bounds the errors of an invalid body.
 - `pagination.py` and `readings.py` divide a list into pages.
 - `middleware/conditional.py` handles ETags.
+
+`middleware/access_control.py` explains which callers may use a route, `roles.py` the roles, and
+`tenant_scope.py` what a tenant sees.
 """

@@ -1,4 +1,11 @@
-"""Find what the automatic rollback of an unconfirmed change would interrupt now."""
+"""Find what the automatic rollback of an unconfirmed change would interrupt now.
+
+Just before the rollback, the daemon makes its plan on all hosts, so that the event can name what was cut.
+Because the change may have cut hosts off, it waits at most four seconds for the plan, and then rolls back
+without it. It makes none for a change that expired before it started, which would otherwise take effect again
+for those seconds. A migration only checks that the restored generation has a place for the VM on its
+destination.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context

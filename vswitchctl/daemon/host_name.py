@@ -2,6 +2,13 @@
 
 The database refers to a host by its name. A host therefore saves its name, and keeps it for as long as it has
 a topology or belongs to a cluster. If the user sets another name, the topologies follow.
+
+The name is saved in `intent.db.host`. An empty standalone host follows the
+system's name, because it is often renamed after the installation or cloned from an image.
+
+If the only host of a database starts under another name, it takes over its former names' topologies that have
+no `hosts` key, and turns their NIC rows into reservations. A topology stays behind if one of its devices or
+conntrack zones is already claimed under the new name, and moves when its file is applied again.
 """
 
 import logging

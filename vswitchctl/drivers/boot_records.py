@@ -5,6 +5,34 @@
 - `STATE_DIR/used-nics/NIC` lists the host's own settings on the NIC.
 - `RUN_DIR/released-NIC` is created by the boot script if the host must use the NIC directly, without the
   bridge.
+
+Open vSwitch keeps its ports across a boot, but loses its flows, which could cut off a host that shares a NIC.
+On the kernel datapath, `eth0` would pass all frames to a bridge that drops them, and the host's port
+`eth0-host` would not exist. The userspace datapath is not affected, because it only copies frames, and
+neither is a tunnel underlay, whose addresses stay on their device.
+
+The boot service
+----------------
+To keep the host reachable without the daemon, a service runs the shell script `vswitchctl/host-network` at
+boot, after each start of `ovs-vswitchd` and before each start of the daemon. Both files are installed in
+`/etc`, so that they survive `apt remove`.
+
+The script takes `eth0` out of the bridge if `eth0-host` is missing, or if the bridge has no flows for 10
+seconds. If that port exists or the network configuration names it, the script provides it and connects it to
+`eth0` with two tc filters.
+
+The daemon later adopts `eth0-host`, so a DHCP client keeps its device, and Open vSwitch deletes the filters
+when the ports are added again. With the filters, the script enables `allmulticast` on `eth0`, and loose
+reverse path filtering if that was off. Both stay until the next boot.
+
+The script also deletes the ports of VMs from before the boot, because another VM may get the same TAP name.
+The setting `other_config:transient` could not replace it, because that only deletes a port and does not
+create `eth0-host`.
+
+NetworkManager ignores most veth devices. If one of its profiles names the host's port, the script therefore
+writes `/run/NetworkManager/conf.d/vswitchctl-NIC.conf` before NetworkManager starts, which makes the port
+managed, and the NIC and the port's peer unmanaged. A static rule could not tell them apart, because the port
+of a NIC with a long name has the same kind of name as its peer.
 """
 
 import logging

@@ -1,4 +1,9 @@
-"""Rate, concurrency and size limits that bound the API's use of memory, threads and sockets."""
+"""Rate, concurrency and size limits that bound the API's use of memory, threads and sockets.
+
+A slow or greedy client must not block the daemon, so each step of a request has its own timeout. After a
+grace period, a body must arrive at 50 kB per second. Connections are limited for each listener and each
+client address, and count from the moment that they are accepted.
+"""
 
 import math
 import time

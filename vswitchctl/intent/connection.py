@@ -1,6 +1,19 @@
 """Connect to the intent database, which is the OVSDB database that stores the topologies.
 
 This module keeps an in-memory replica, runs transactions, and explains connection failures.
+
+A member's daemon need not find the leader, because its own server forwards writes. Servers can hang, so the
+client has several time limits:
+
+- It tries the next server if a write gets no reply within a third of its timeout. The clock stops while the
+  daemon builds the transaction or processes rows, which can extend a write to three times the timeout.
+- It leaves a silent server after 2 seconds. During a download it waits 10 seconds, because a server is silent
+  while it encodes rows for many hosts.
+- A member's daemon treats its replica as outdated when its own server has been silent for 10 seconds, because
+  the other members can accept writes meanwhile.
+
+After `db init --recover`, the members of the old cluster could return and continue as a second one. Each host
+therefore reports which database it uses.
 """
 
 import json

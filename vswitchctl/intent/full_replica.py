@@ -2,6 +2,8 @@
 
 To save memory and time, a daemon normally replicates only its own host's topologies. It needs the full
 replica to list all topologies, and to check writes for conflicts such as duplicate VNIs.
+
+The full replica is closed after five idle minutes.
 """
 
 import threading

@@ -1,4 +1,4 @@
-"""Define the metadata bits that identify an entry of an audit record (docs/design/audit-mode.md).
+"""Define the metadata bits that identify an entry of an audit record (`features/acl/audit/__init__.py`).
 
 A learned flow in table audit_record matches these bits, the protocol and the address of the peer.
 """

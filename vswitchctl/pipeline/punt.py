@@ -3,7 +3,30 @@
 Each packet-in carries an opcode that gives the reason, such as an expired TTL. Plugins register a handler for
 each opcode.
 
-The daemon receives only a copy. The switch keeps processing the original packet, even if the daemon is down.
+Flows can neither log a packet nor build most replies, such as a TCP reset or an ICMP error. The daemon
+receives only a copy, however. The flows alone decide what happens to the original packet, and the switch
+learns addresses by itself, so only the daemon's own tasks stop with it.
+
+A share for each tenant
+-----------------------
+A tenant that causes too many packet-ins should lose only its own resets, errors and log lines, so each shared
+resource is divided:
+
+- The meter for the packet-ins of a bridge allows a tenant 1,000 per second with a burst of 50. More than four
+  tenants share 4,000 equally, but each gets at least 100.
+- The daemon's queue of 1,024 packets serves the tenants in turn. A full queue drops the oldest packet of the
+  tenant that has the most.
+- Each tenant that uses a rule gets its full `log` rate.
+- Among the last 1,000 lines of the ACL log, a new line replaces the oldest one of the tenant that has the
+  most.
+
+A packet-in counts for the tenant of the packet's network. For a routed packet, that is the sender's tenant on
+the routing bridge, and the destination's on later bridges. A packet from the outside network of a NAT router
+counts for the receiver.
+
+Apps that call `punt` instead of `tenant_punt` share the bridge's meter `OFPM_CONTROLLER`, which the daemon
+sets to 1,000 packets per second. If a datapath does not accept the ID of a tenant's meter, only the shares
+inside the daemon apply.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -2,6 +2,12 @@
 
 Until DHCP assigns an address, a NIC looks unused even if the host needs it. If the daemon attached the NIC to
 the kernel datapath at that point, the DHCP client would receive no replies. The host would then stay offline.
+
+The daemon waits neither for libvirt nor for `network-online.target`. This module therefore records what the
+host has configured on each uplink, and waits up to five minutes for it before a shared NIC joins its bridge.
+A NIC that the host has used without sharing it gets no such timeout, and stays out of the bridge.
+
+`drivers/boot_records.py` explains how a shared NIC works before the daemon starts.
 """
 
 import time

@@ -1,4 +1,12 @@
-"""Format the daemon's log as plain text, or as one JSON object for each line."""
+"""Format the daemon's log as plain text, or as one JSON object for each line.
+
+The format of the log does not depend on the destination, because people read the systemd journal and
+`daemon.log` as well as terminals. In the journal, each line begins with its priority, as sd-daemon(3)
+describes, and text has no timestamp. That needs no library, and keeps the lines in order with the other
+output of the process.
+
+Logs escape control characters, so that a name cannot forge a line.
+"""
 
 import json
 import logging

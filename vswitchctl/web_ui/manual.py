@@ -1,4 +1,13 @@
-"""Serve the manual, which scripts/build-manual has built as a site, beside the web UI."""
+"""Serve the manual, which scripts/build-manual has built as a site, beside the web UI.
+
+The daemon and `vswitchctl ui` serve the site at `/manual/` without a token. Since it shares its origin with
+the web UI, its content security policy has a sandbox without `allow-same-origin`, so that no page can read
+the token in the session storage. The policy also forbids inline scripts and all connections.
+
+The site is data of the Python package, because a host may exclude `/usr/share/doc`, which has only a link to
+it. pip does not build the site, but copies it from a checkout that has it. Without the site, `/manual/` names
+the Markdown file of the requested page.
+"""
 
 import re
 from functools import lru_cache

@@ -1,6 +1,42 @@
 """Authenticate, authorize and rate-limit API requests, and write the audit log.
 
 Each request is checked before its body is read. A refused request never reaches a route.
+
+The defaults are restrictive, so that a new route cannot expose anything to tenants by accident.
+
+Authentication
+--------------
+A caller is one of these:
+- Root or the daemon's user on the Unix socket is known by the user ID from the kernel (`SO_PEERCRED`), and
+  may make all requests.
+- A user on the TCP port presents a token over TLS 1.2 or later, and has the permissions of its role. A token
+  has the form `vsc_ID_SECRET`.
+- Another host presents its client certificate. It has the permissions of a viewer, and may make the requests
+  for which a member has stored a grant.
+
+Each listener must say which caller opened a connection, and a connection without one has no permissions. A
+daemon that should listen on TCP refuses to start if its certificate is missing, or if other users can read
+the private key.
+
+After `sudo`, the kernel reports only root, so the command line and `vswitchctl ui` send the login name in the
+header `Vswitchctl-User` for the history and the audit log. The daemon reads it only on the Unix socket and
+cannot check it, so root can claim any name.
+
+Keeping viewers out of the operator's way
+-----------------------------------------
+A daemon that forwards a request names the user's role and token ID in the header `Vswitchctl-Origin`. The
+other host counts the request against that token, so the daemon's own requests always have room. Requests for
+viewers also have their own threads and connections.
+
+The requests of one tenant run one at a time, and so do the plans, traces and questions about the past of one
+viewer token. A viewer's plan compiles in a cache of its own, which is slower but lets the reconcile loop keep
+running. Even for a tenant, lists such as the flows read the whole switch.
+
+Audit log
+---------
+The logger `vswitchctl.audit` records every request that needs more than the viewer role, even a refused one,
+with the caller, its address and the status of the reply. A request without a valid token causes only a
+rate-limited warning in the daemon's log.
 """
 
 import json

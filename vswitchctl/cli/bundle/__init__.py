@@ -1,1 +1,1 @@
-"""Collect the archive of `doctor --bundle`. See docs/design/switch-state.md."""
+"""Collect the archive of `doctor --bundle`. See `diagnostics/doctor/bundle/__init__.py`."""

@@ -1,4 +1,14 @@
-"""Send HTTPS requests to the daemons of other hosts, authenticated by this host's certificate."""
+"""Send HTTPS requests to the daemons of other hosts, authenticated by this host's certificate.
+
+The periodic status check asks a neighbour to keep the connection open, so that it needs no TLS handshake. The
+server agrees only if the client has a host's certificate, and all other idle connections still end after 5
+seconds.
+
+An open connection must not hide a fault that would stop a new one. The client therefore probes the port
+before each request. The server ends the connection within 2 seconds if its own TLS files change, the client's
+certificate expires, or it has no room for another connection. A host that is not a member still opens one TLS
+connection for each check, to ask whether the database accepts writes.
+"""
 
 import gzip
 import logging

@@ -3,6 +3,10 @@
 ovsdb-server has one thread, and sends no heartbeats while it processes a large transaction or encodes the
 database for a client. A longer timer prevents needless elections, but delays the replacement of a dead
 leader. `scripts/bench/run elections` measures the stalls.
+
+A lost quorum is reported after twice the timer. The timer follows the size of the database. It starts at 1
+second, and every 30 seconds the leader's daemon raises it to one second for about every 800 declared VMs, up
+to 10 seconds. It never shrinks by itself, because a destroyed topology may come back.
 """
 
 import logging

@@ -1,4 +1,8 @@
-"""Report topologies that do not compile, refused flows and settings, hanging loops and failing tasks."""
+"""Report topologies that do not compile, refused flows and settings, hanging loops and failing tasks.
+
+A background task is reported after three failures in a row, and expected errors must also have lasted 20
+seconds.
+"""
 
 import time
 from collections.abc import Iterator

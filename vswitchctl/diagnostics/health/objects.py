@@ -1,6 +1,15 @@
 """Decide the health of hosts, nodes, links and networks from the reports on their parts.
 
-docs/design/health.md states the rules. Both `show` and the web UI display the result.
+Both `show` and the web UI display the result of `GET /health:objects`, which follows these rules:
+
+- An object with several parts, such as a network or a host, is `degraded` if one of them is `down`.
+- The nodes of a silent host are `unknown`, because they forward without the daemon. Those of a stopped switch
+  are `down`.
+- Both hosts report a dead tunnel or a missing VLAN, so the fault marks the host that has lost more peers, or
+  both. If a host has lost all its peers, its endpoints are `degraded`.
+- Any other fault on which an endpoint depends is listed under its `risks`.
+
+A tenant gets its own reports, and a single report that stands for all faults of the shared parts.
 """
 
 from collections import defaultdict

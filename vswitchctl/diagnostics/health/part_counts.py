@@ -1,4 +1,10 @@
-"""Count the parts of each kind by their health. The totals include the parts that a fault hides."""
+"""Count the parts of each kind by their health. The totals include the parts that a fault hides.
+
+A dead host reports none of its parts, so `status` derives their number from the topologies and counts them as
+unchecked. A feature's hook `declared_parts` must count as many parts as its check reports on a healthy host.
+Forward targets and next hops with a virtual IP are not counted in this way, because only the compiler knows
+which host probes them.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,4 +1,9 @@
-"""Check that this host can write to its state directory."""
+"""Check that this host can write to its state directory.
+
+The check of the state directory writes nothing to a sound disk, so that an idle host stays idle. It reads the
+free space and opens a file for writing, which a file system refuses once it has given up. Only a nearly full
+disk is tested with a real write.
+"""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,7 @@
-"""Read the link states of uplinks. The features judge them, each for its own kind of uplink."""
+"""Read the link states of uplinks. The features judge them, each for its own kind of uplink.
+
+On a remote switch, a disabled device is reported as having no carrier.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial

@@ -1,6 +1,6 @@
 """Add up the differences between readings, so that no total falls when a port or a flow is deleted.
 
-docs/design/telemetry.md explains when the counters are read.
+The package's docstring explains when the counters are read.
 """
 
 import threading

@@ -7,6 +7,13 @@ needs no cleanup.
 Dumping the cache blocks the main thread of ovs-vswitchd, which delays forwarding on `netdev` bridges. A dump
 takes 20 microseconds per flow, or 2 microseconds if a filter excludes the flow. To limit the delay, large
 caches are always filtered, and dumps use at most 10% of the thread's time.
+
+The counters of OpenFlow flows would not show which packets were dropped. Copying them to the controller would
+need a change to the pipeline, which would remain if the command were killed.
+
+The daemon merges the streams of at most 32 other hosts, and prefers the hosts of the source and the
+destination. Above 20,000 entries in the cache, a live trace must select one port, a source address and a
+destination address.
 """
 
 import re

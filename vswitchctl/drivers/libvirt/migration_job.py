@@ -1,4 +1,12 @@
-"""Run one libvirt migration job in a thread, report its progress, and explain its failure."""
+"""Run one libvirt migration job in a thread, report its progress, and explain its failure.
+
+After the time limit, the daemon asks libvirt to abort the job, unless post-copy has begun and an abort would
+lose the VM. libvirt cannot do so while it waits for a destination that hangs, so the daemon reports a failure
+ten seconds later. The job stays marked as aborted, and cannot move the VM.
+
+An interrupted post-copy migration cannot be resumed once the destination's QEMU hangs on a page that has not
+been copied. An incoming packet can cause that, unless the VM uses `vhost-net`.
+"""
 
 import re
 import threading

@@ -1,6 +1,10 @@
 """Test the ports that a migration needs on the destination host.
 
 libvirt waits more than two minutes for a port that drops packets, and cannot be interrupted meanwhile.
+
+Nothing listens on QEMU's ports yet, so a refused connection counts as open, even if a firewall has rejected
+it. An incoming QEMU takes its first connection for the migration. To protect other migrations, the probe
+therefore tries the last port first, and resets its connection during the handshake.
 """
 
 import re

@@ -6,6 +6,14 @@ the new route.
 
 pyroute2 decodes and encodes the addresses. The attributes of a route are copied as bytes, because pyroute2
 drops the values of attributes that it does not know, such as the metric `fastopen_no_cookie`.
+
+When an uplink begins to share a NIC, the host's network manager still configures that NIC. The daemon does
+not reconfigure the manager, because that would also remove the host's DNS servers, and a rollback would have
+to restore them. It moves every address that appears on the NIC, and reports a manager that keeps adding one.
+
+The link-local address is only copied, because deleting it would make NetworkManager restore all addresses.
+Among the managers of Debian 13, systemd-networkd and dhclient also leave the NIC alone. dhcpcd asks for the
+address again, but the host stays reachable.
 """
 
 import errno

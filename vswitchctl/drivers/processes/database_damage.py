@@ -2,6 +2,16 @@
 
 ovsdb-server takes any damage for such a write. It serves the records before the damage, and overwrites the
 rest with its next write (read_db in ovsdb/ovsdb-server.c, and ovsdb_log_write in ovsdb/log.c).
+
+To tell damage from a torn write, each acknowledged change updates `intent.db.stored` with the synced size of
+the database, and with the headers of its first two records, which change in a compaction. Before the server
+starts, a torn end beyond that size is cut off, and any other damage is refused. A write does not wait for the
+mark to be synced, because an outdated one only protects less. A running server still has all rows, so it
+writes a damaged file again before it stops.
+
+A member also acknowledges the changes of other hosts, so its daemon watches the file, and renews and syncs
+the mark 50 ms after each write. Damage that affects only what was written since then, or while the daemon was
+stopped, can pass for a torn write.
 """
 
 import hashlib

@@ -3,6 +3,8 @@
 Raft relies on a server remembering its entries and votes. One that has forgotten some could elect a leader
 that lacks acknowledged changes. A joining server has a new ID, which no election counts until a leader has
 sent it the whole log (raft_run_reconfigure in ovsdb/raft.c). The old ID is then removed from the cluster.
+
+Because an empty file names no members, their addresses are also kept in `intent.db.members`.
 """
 
 from pathlib import Path

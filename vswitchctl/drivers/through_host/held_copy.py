@@ -1,7 +1,7 @@
 """Keep a copy of one of vswitchctl's tables that `flush ruleset` does not delete.
 
 The kernel lets only the owning socket change a table with an owner, and deletes the table with that socket.
-An idle shell, the *holder*, therefore keeps the socket open. See docs/design/through-host.md.
+An idle shell, the *holder*, therefore keeps the socket open. See `features/through_host/__init__.py`.
 """
 
 import os

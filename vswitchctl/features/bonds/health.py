@@ -1,4 +1,7 @@
-"""Determine the health of each bond from the link state and LACP state of its members."""
+"""Determine the health of each bond from the link state and LACP state of its members.
+
+A new bond member has 4 seconds to negotiate LACP.
+"""
 
 import threading
 import time

@@ -1,4 +1,14 @@
-"""Query and flush the conntrack entries of the interfaces that vswitchctl manages."""
+"""Query and flush the conntrack entries of the interfaces that vswitchctl manages.
+
+The daemon reads connections with `dpctl/dump-conntrack`, which both datapaths support, and parses the output
+strictly. It reads zone by zone only if a query selects few interfaces, because the userspace datapath scans
+its whole table for each zone. The conntrack mark shows whether an ACL denied a connection, but not which rule
+allowed it, so the list names the interface's ACLs instead of a rule.
+
+To delete a connection, the daemon sends `NXT_CT_FLUSH` with its exact tuple. It never sends a partial or an
+ICMPv6 tuple, because these crash the userspace datapath of Open vSwitch 3.1. Flushing a whole zone does
+delete its ICMPv6 connections.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator

@@ -1,6 +1,10 @@
 """Keep the packets that the host forwards out of its ports, where they would count as the host's own.
 
-After masquerading, only netfilter can still tell the two apart. See docs/design/host-protection.md.
+A host that masquerades its containers gives their packets the address of a host port, and neither the switch
+nor a classic BPF program can then recognise them. The nftables table `vswitchctl-host-ports` therefore drops
+what the host forwards into such a port, unless its node has `admit_forwarded`. A held copy
+(`drivers/through_host/held_copy.py`) keeps the rules through `nft flush ruleset`, also while the daemon is
+stopped.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""Write the nftables rules of an exit host. docs/design/through-host.md explains them."""
+"""Write the nftables rules of an exit host. `features/through_host/__init__.py` explains them."""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

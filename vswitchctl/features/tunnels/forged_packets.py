@@ -3,6 +3,15 @@
 The userspace datapath decapsulates a packet that is addressed to the host's tunnel endpoint, even if a VM
 sent it. This happens on output to any device with an IP address, even a link-local address. See
 terminate_native_tunnel in ofproto/ofproto-dpif-xlate.c.
+
+A VM that may send from another host's address could thus reach every network of every tenant. Each network
+therefore drops such frames, even in topologies without tunnels. The flows do not match the IP address,
+because tenants may use the same one for their own tunnels. There are two exceptions:
+
+- A network that is connected to the underlay device through a veth pair is exempt, because on a host with one
+  NIC it carries the real tunnel packets.
+- Remote switches have no such flows, because the daemon does not know the MAC address of their underlay
+  device.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

@@ -2,6 +2,18 @@
 
 A host is dead if a majority of the members of the database cluster see neither the host's daemon nor its
 heartbeats. A member that does not reply never counts towards that majority.
+
+The members vote on a host's death only while one of its VMs runs elsewhere, or for `vm release`. Votes are
+not stored, so an old one can never count, and a member whose own switch is not ready abstains.
+
+These are the signs of life:
+- The daemon sends any reply, even an error.
+- BFD is up, or a new tunnel is still starting, if the member has a tunnel to the host.
+- CFM heartbeats arrive, if both are gateway hosts on the same LAN.
+- The host's switch returns a VLAN probe, if both have an uplink to the same LAN.
+- The host's kernel accepts or refuses a TCP connection, if they share neither a tunnel nor a LAN.
+
+Gateway failover does not use this definition, because it must also work without a quorum.
 """
 
 import socket

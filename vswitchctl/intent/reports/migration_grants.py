@@ -2,6 +2,12 @@
 
 Only members can write the table of grants. A grant is the hash of a random secret and of one request, so
 the hosts that read the table cannot use the grant.
+
+For a migration, a member forwards the user's request to the source host, which aborts if either disconnects.
+A host certificate must not be enough for that request, or an attacker with one stolen certificate could fetch
+every VM. A forwarded API token would not do either, because the source could reuse it on other hosts. The
+request carries the secret instead, and the hash also covers the two host names, the method and the path. The
+member deletes the grant as soon as the source replies.
 """
 
 import json

@@ -1,4 +1,12 @@
-"""Write status reports to the intent database in the background, and retry failed writes."""
+"""Write status reports to the intent database in the background, and retry failed writes.
+
+A separate thread writes the status of each topology, so a reconcile pass never waits for the database.
+Because each report is a Raft commit, an edit that lacks only its host settings gets 0.2 seconds before it is
+reported as `pending`.
+
+A transaction that removes a host's part of a topology leaves a row for that host until it has cleaned up,
+which shows the caller what is still outstanding.
+"""
 
 import logging
 import threading

@@ -2,6 +2,9 @@
 
 Each pending change has a row in the table Confirmation. The transactions that apply, confirm or roll back the
 change also insert or delete that row, and the change's timer in the table Cluster_Record.
+
+The row has the deadline and the last confirmed
+generation. Both the confirmation and the rollback delete that row, so only one of them can succeed.
 """
 
 import json

@@ -3,6 +3,13 @@
 The database row of each object, such as a node or link, stores the 'file:line' that defines the object.
 Inserting one line would therefore require rewriting the rows of all later objects. Instead, the Topology row
 stores line shifts. A line shift is a range of line numbers and an offset to add to them.
+
+A range needs at least 16 neighbouring entities with the same offset, and fewer are simply rewritten. A newly
+written row inside a range is listed as an exception, because it has its true line number. Above 128 ranges
+and exceptions, the daemon corrects all rows and clears the column.
+
+The offsets count only while `line_shifts_revision` equals `revision`, because releases before 0.6.0 wrote
+rows without clearing them.
 """
 
 import json

@@ -1,6 +1,29 @@
 """Store the encrypted text of a topology file in the row of its generation.
 
 No replica contains the column `text`. A daemon selects the column from the server when it needs one text.
+
+If an apply sends a YAML file, the daemon parses it and stores its bytes in the row of the generation. A
+client cannot send a text beside a document, so the two cannot disagree.
+
+Every host can read every table, so the text is encrypted with Fernet. A member derives the key from the key
+of the member CA, so all members can read the text, except those that join after a rotation of that CA. A host
+without the CA keys uses the file `text.key` in its state directory, and is then the only reader. A backup
+contains no key, but the loss of one never affects the topology.
+
+A text is not stored if it exceeds 1 MiB after compression and encryption, and the oldest texts of a topology
+are deleted above 4 MiB.
+
+The column `text_digest` shows how a generation relates to its text:
+
+- A digest means that a user has applied this text as a file. The column `text` is set, unless it is too
+  large.
+- `indirect:` and a digest mean that the web UI or a rollback has applied it.
+- No digest and no text mean that the generation came from a small write or from another format.
+- A text without a digest belongs to an earlier generation.
+
+The last case arises in a rollback to a generation without a text of its own, and when the generation of a
+text leaves the history. The row with the text then takes over the other columns of the next generation, so
+that a small write never has to read or copy a text.
 """
 
 from typing import Any, Final, NamedTuple

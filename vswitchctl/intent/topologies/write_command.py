@@ -3,6 +3,11 @@
 A topology has two counters. Its generation is the version that users see in the history. Its revision rises
 whenever its database rows change, even if only a line number differs. The `sources` of a topology give the
 'file:line' at which each object is defined.
+
+The writing daemon chooses the UUIDs of its rows, so it need not decode them when the server sends them back.
+
+A transaction contains only the rows that differ. If another daemon wrote the topology last, however, every
+row is rebuilt for the comparison, because an older release may have left newer columns empty.
 """
 
 from collections.abc import Mapping

@@ -2,6 +2,13 @@
 
 The default is a tunnel through the connection between the libvirt daemons, because it needs no further
 certificates or ports. If that tunnel is impossible or would not encrypt, QEMU uses TLS itself.
+
+Only a request with `plain` is not encrypted. TLS from QEMU fails before anything is copied if a certificate
+is missing. A transfer that is not TCP is refused, because QEMU does not encrypt RDMA.
+
+The libvirt URI of a forwarded request cannot have parameters, because some make libvirt run a program. The
+source asks the destination which transport to use and never falls back to another, because an attacker could
+block TLS and then read the VM's memory.
 """
 
 import re
