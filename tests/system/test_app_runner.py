@@ -307,6 +307,7 @@ def test_a_traceback_begins_in_the_app(tmp_path: Path, source: str) -> None:
 
 REFUSALS = {
     "library": ("import absent_library", "", "app.py, line 1: the module absent_library is not installed"),
+    "compiled": ("open('fast.cpython-311-x.so', 'w').close()\nimport fast", "", "compiled for Python 3.11"),
     "print": ("\nprint 'hello'", "", "app.py, line 2: Missing parentheses"),
     "python-2": ("import urllib2", "", "exists only in Python 2"),
     "sample": ("from ryu.app import rest_router", "", "ryu.app.rest_router; if it is a sample app"),

@@ -11,6 +11,7 @@ from oslo_config.cfg import ConfigSourceValueError
 
 from vswitchctl.app_runner.aliases import MissingPart
 from vswitchctl.app_runner.green import eventlet_names
+from vswitchctl.runtime.compiled_modules import LIBRARY_REMEDY, explain_other_python
 
 _RUNNER = (f"{Path(__file__).parent}/", "<frozen ", f"{Path(importlib.__file__).parent}/")
 _OS_KEN = f"{Path(os_ken.__file__).parent}/"
@@ -29,12 +30,8 @@ def describe(error: Exception) -> str:
         return f"error: {error.filename}, line {error.lineno}: {_explain_bad_syntax(error.msg)}"
     if isinstance(error, ConfigSourceValueError):
         return f"error: {_explain_bad_value(error)}"
-    if isinstance(error, MissingPart):
-        return f"error: {_locate(error)}{_explain_missing_part(str(error))}"
-    if isinstance(error, ImportError) and (error.name or "").partition(".")[0] == "eventlet":
-        return f"error: {_locate(error)}this part of eventlet is missing; {eventlet_names.REMEDY}"
-    if isinstance(error, ModuleNotFoundError) and error.name:
-        return f"error: {_locate(error)}{_explain_missing_module(error.name)}"
+    if explanation := _explain_failed_import(error):
+        return f"error: {_locate(error)}{explanation}"
     return format_traceback(error)
 
 
@@ -67,6 +64,18 @@ def _explain_bad_value(error: Exception) -> str:
     return f"{problem}; correct the value, and give a comment a line of its own"
 
 
+def _explain_failed_import(error: Exception) -> str:
+    if isinstance(error, MissingPart):
+        return _explain_missing_part(str(error))
+    if isinstance(error, ImportError) and (error.name or "").partition(".")[0] == "eventlet":
+        return f"this part of eventlet is missing; {eventlet_names.REMEDY}"
+    if mismatch := explain_other_python(error):
+        return f"{mismatch}; {LIBRARY_REMEDY}"
+    if isinstance(error, ModuleNotFoundError) and error.name:
+        return _explain_missing_module(error.name)
+    return ""
+
+
 def _explain_missing_part(name: str) -> str:
     if name.startswith("ryu.app."):
         return f"cannot find {name}; if it is a sample app, name a checkout of Ryu with --ryu-source"
@@ -76,7 +85,4 @@ def _explain_missing_part(name: str) -> str:
 def _explain_missing_module(name: str) -> str:
     if name in _PYTHON_2_MODULES:
         return f"the module {name} exists only in Python 2; {_CONVERT}"
-    return (
-        f"the module {name} is not installed; install its package with 'pip install --target DIR PACKAGE', "
-        "and set PYTHONPATH=DIR"
-    )
+    return f"the module {name} is not installed; {LIBRARY_REMEDY}"

@@ -3,6 +3,7 @@
 import importlib
 import importlib.util
 import site
+import subprocess
 import sys
 from types import ModuleType
 from typing import Any, Final
@@ -10,12 +11,24 @@ from typing import Any, Final
 from vswitchctl.distribution import MININET, install_remedy
 from vswitchctl.errors import UserError
 
-_DEBIAN_PACKAGES: Final = "/usr/lib/python3/dist-packages"
+_LIST_DIRECTORIES: Final = (
+    r"import site; print(site.getusersitepackages(), *site.getsitepackages(), sep='\n')"
+)
+
+
+def _distribution_directories() -> list[str]:
+    """Return where apt and pip install libraries for the distribution's Python, which is not this one."""
+    command = ["/usr/bin/python3", "-Ic", _LIST_DIRECTORIES]
+    try:
+        return subprocess.check_output(command, text=True).splitlines()
+    except OSError, subprocess.CalledProcessError:
+        return []
 
 
 def find_mininet() -> None:
     """Make the libraries of the user and the system importable, after this environment's libraries."""
-    for directory in (site.getusersitepackages(), *site.getsitepackages([sys.base_prefix]), _DEBIAN_PACKAGES):
+    own = site.getusersitepackages(), *site.getsitepackages([sys.base_prefix])
+    for directory in (*own, *_distribution_directories()):
         site.addsitedir(directory)
     if importlib.util.find_spec("mininet") is None:
         raise UserError(

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from vswitchctl.errors import UserError
+from vswitchctl.runtime.compiled_modules import LIBRARY_REMEDY, explain_other_python
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.formats.mininet_import import call_sites
 from vswitchctl.topology.formats.mininet_import.installed import find_mininet
@@ -93,7 +94,10 @@ class Run:
         event = f"failed with {type(error).__name__}: {error}".removesuffix(": ")
         if isinstance(error, SystemExit):
             event = f"exited with {error.code or 0!r}"
-        self._interrupt(stack, event, self._remedy(error), has_failed=True)
+        remedy = self._remedy(error)
+        if mismatch := explain_other_python(error):
+            event, remedy = f"failed, because {mismatch}", LIBRARY_REMEDY
+        self._interrupt(stack, event, remedy, has_failed=True)
 
     def _remedy(self, error: BaseException) -> str:
         if isinstance(error, TabError):
