@@ -110,7 +110,7 @@ def test_without_npm_the_installation_succeeds_and_the_remedy_works(
     installation = Installation(tmp_path / "site", f"git+file://{repository}", without_npm)
     refused = installation.call("ui")
     assert refused.returncode == 1
-    assert "install npm" in refused.stderr and "vswitchctl ui --build" in refused.stderr
+    assert "install Node.js 26" in refused.stderr and "vswitchctl ui --build" in refused.stderr
 
     too_early = installation.call("ui", "--build", environment=without_npm)
     assert too_early.returncode == 1 and "npm is not installed" in too_early.stderr

@@ -26,6 +26,7 @@ NPM_FILES = ("package.json", "package-lock.json", ".npmrc")
 PROJECT_FILES = (*NPM_FILES, "build.mjs", "tsconfig.json")
 COMMAND_TIMEOUT = 300
 MAX_ERROR_LINES = 6
+NODE_REMEDY = "install Node.js 26 or later with npm"
 
 
 class BuildError(Exception):
@@ -54,7 +55,7 @@ def install(directory: Path = STATIC_DIRECTORY, workspace: Path | None = None) -
         project = workspace or Path(temporary)
         output = Path(temporary) / "static"
         prepare(project, with_tools=workspace is not None)
-        _run(["node", "build.mjs", str(output)], project, "check that 'node --version' prints 26 or later")
+        _run(["node", "build.mjs", str(output)], project, "correct the source")
         try:
             _publish(output, directory, checksum)
         except OSError as error:
@@ -106,7 +107,7 @@ def _recorded_checksum(directory: Path) -> str:
 def _run(command: list[str], project: Path, remedy: str) -> None:
     program = command[0]
     if shutil.which(program) is None:
-        raise BuildError(f"{program} is not installed", "install npm with your package manager")
+        raise BuildError(f"{program} is not installed", NODE_REMEDY)
     try:
         subprocess.run(
             command, cwd=project, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=True
@@ -114,6 +115,8 @@ def _run(command: list[str], project: Path, remedy: str) -> None:
     except subprocess.TimeoutExpired as error:
         raise BuildError(f"{program} did not finish within {COMMAND_TIMEOUT} seconds", remedy) from error
     except subprocess.CalledProcessError as error:
+        if "EBADENGINE" in error.stderr:  # .npmrc makes npm enforce the key `engines` of package.json.
+            raise BuildError("Node.js is too old", NODE_REMEDY) from error
         first_lines = " ".join(error.stderr.strip().splitlines()[:MAX_ERROR_LINES])
         raise BuildError(f"{program} failed: {first_lines}", remedy) from error
 

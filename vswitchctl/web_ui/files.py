@@ -10,9 +10,8 @@ from starlette.datastructures import Headers
 from starlette.responses import PlainTextResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from vswitchctl.distribution import NPM, install_remedy
 from vswitchctl.web_ui import manual
-from vswitchctl.web_ui.bundle import CHECKSUM_NAME, STATIC_DIRECTORY
+from vswitchctl.web_ui.bundle import CHECKSUM_NAME, NODE_REMEDY, STATIC_DIRECTORY
 from vswitchctl.web_ui.responses import COMMON_HEADERS, MEDIA_TYPES, PageFile, file_response, load_file
 
 STATIC = STATIC_DIRECTORY
@@ -26,7 +25,7 @@ HEADERS = {
 }
 
 MISSING_FILES = "the files of the web UI are missing, because npm could not build them during installation"
-BUILD_REMEDY = f"{install_remedy(NPM)}, and then run 'vswitchctl ui --build'"
+BUILD_REMEDY = f"{NODE_REMEDY}, and then run 'vswitchctl ui --build'"
 NOT_BUILT = (
     f"The web UI is not available: {MISSING_FILES}. To fix this problem, log in to the daemon's host and "
     f"{BUILD_REMEDY}.\n"
