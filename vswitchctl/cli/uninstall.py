@@ -77,7 +77,6 @@ def leave_cluster(settings: Settings) -> None:
             print_lines(["This host has left the database cluster."])
     except VswitchctlError as error:
         # A warning is enough: Debian's postrm script later explains how to leave the cluster manually.
-        # The instructions are in the postrm script because Python may already be uninstalled.
         warning_line(f"cannot leave the database cluster: {error.message}")
 
 
@@ -113,7 +112,7 @@ def delete_state(settings: Settings) -> None:
     """Delete this host's databases if it is safe to do so.
 
     The databases are kept in two cases:
-    - The host is still in the database cluster. The package's postrm script then has to save the data.
+    - The host is still in the database cluster. The package's postrm script then deletes the files itself.
     - The host's IP addresses have not yet moved back from an Open vSwitch port to their NIC.
     """
     if not Departure(settings).is_member and not moved_devices():
