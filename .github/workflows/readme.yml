@@ -22,5 +22,5 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version-file: .node-version
-      - run: sudo env PATH="$PATH" scripts/quickstart
-      - run: sudo env PATH="$PATH" scripts/test
+      - run: sudo scripts/quickstart
+      - run: sudo scripts/test

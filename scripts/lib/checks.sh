@@ -1,5 +1,6 @@
 # Shell functions that check the machine before a script changes it. They use only Debian's essential programs.
 . "$(dirname "${BASH_SOURCE[0]}")/messages.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/languages.sh"
 
 os_release() ( # FIELD: Print a field of os-release(5), or nothing if it is absent.
     . /etc/os-release
@@ -13,19 +14,13 @@ require_supported_system() {
     local remedy="use Debian 12, Ubuntu 24.04 or a later release, or install with pip as in docs/how-to/install.md"
     name=$(os_release PRETTY_NAME)
     [[ -e /etc/debian_version ]] || fail "this script cannot install packages on $name; $remedy"
-    # A minimal system has no Python yet, so its release must say which one it would get.
     case $(os_release ID) in
         debian) oldest=12 ;;
         ubuntu) oldest=24.04 ;;
     esac
     version=$(os_release VERSION_ID) # Debian testing has none.
     if [[ $version ]] && dpkg --compare-versions "$version" lt "$oldest"; then
-        fail "the Python or the Open vSwitch of $name is too old; $remedy"
-    fi
-    if [[ -x /usr/bin/python3 ]]; then
-        version=$(/usr/bin/python3 --version)
-        dpkg --compare-versions "${version#Python }" ge 3.11 ||
-            fail "/usr/bin/python3 is $version, but vswitchctl needs Python 3.11 or later; $remedy"
+        fail "the Open vSwitch of $name is too old; $remedy"
     fi
 }
 

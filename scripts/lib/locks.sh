@@ -3,15 +3,7 @@
 # A constraints file from the user's pip configuration could only contradict the lock.
 export PIP_CONSTRAINT=/dev/null PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_INPUT=1 PIP_ROOT_USER_ACTION=ignore
 
-# Print the interpreter of the release in .python-version, or the distribution's own if that release is not in PATH.
-# Python names its own file, because PATH may have only a link, or a shim of pyenv.
-choose_python() {
-    "python$(<.python-version)" -c 'import ensurepip, os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null ||
-        echo /usr/bin/python3
-}
-
-# A lock lists every library, so pip has nothing to resolve. If it tried, Debian 12's pip would take a requirement with
-# an extra, such as coverage[toml], for another package, choose its newest release, and refuse that for lacking a hash.
+# A lock lists every library, so pip has nothing to resolve. check_libraries notices if one is missing.
 install_lock() { # PYTHON LOCK [PIP-OPTION...]
     quietly "$1" -m pip install -q --no-compile --no-deps --require-hashes -r "$2" "${@:3}" ||
         fail "cannot install the Python libraries of $2; see the errors above"

@@ -16,7 +16,7 @@ ip address add 192.0.2.10/24 dev wan; ip route add default via 192.0.2.1
 
 
 def test_an_adopted_vm_keeps_its_address_through_power_cuts(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package))
     host.install_package(package)
     upload_image(host)

@@ -11,7 +11,7 @@ from tests.support.waiting import until
 
 
 def test_the_routes_survive_a_restart_and_return_after_a_reboot(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     root = prepared_root(native_release(), HYPERVISOR, package)
     apply = "cd /root; " + block("sh", "vswitchctl apply announced.yaml")
     with bgp.rack_namespace() as plug_cables:

@@ -48,7 +48,7 @@ network:
 
 def boot_rack_and_host(hosts: Hosts) -> tuple[Host, Rack, Host]:
     """Return the host of the switches, their rack, and a hypervisor with the package."""
-    package = prepared_package(native_release())
+    package = prepared_package()
     root = prepared_root(native_release(), HYPERVISOR, package)
     switch = hosts.boot("rack", root)
     rack = Rack(switch, (VLAN,))
@@ -109,7 +109,7 @@ def test_the_host_is_reachable_in_every_state_of_the_package(hosts: Hosts) -> No
 
 
 def test_netplan_gives_the_lease_of_a_shared_nic_to_its_host_port(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     switch = hosts.boot("rack", prepared_root(native_release(), PLAIN_HOST, package))
     rack = Rack(switch, (VLAN,))
     switch.run("""

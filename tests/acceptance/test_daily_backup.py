@@ -19,7 +19,7 @@ PING = "ip netns exec shop1 ping -c 1 -w 5 10.1.0.12"
 
 
 def install(hosts: Hosts) -> Host:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), PLAIN_HOST, package))
     host.install_package(package)
     return host

@@ -29,7 +29,7 @@ def count_holders(host):
 
 
 def test_reloads_end_no_connection_of_the_service(provider, hosts):
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), PLAIN_HOST, package), plug_nic)
     host.run(f"{HOST_SETUP}\ngrep -x 'flush ruleset' /etc/nftables.conf; systemctl start nftables")
     host.install_package(previous_package())

@@ -39,7 +39,7 @@ REACH = (
 def test_the_printed_rule_works_and_a_purge_keeps_the_firewall_intact(
     hosts, firewall, start, open_ports, list_rules
 ):
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package))
     host.run(f"sysctl -w net.bridge.bridge-nf-call-iptables=1; {start}")
     host.install_package(package)

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.ci
 
 
 def test_the_installed_package_serves_dhcp_dns_and_the_manual(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), PLAIN_HOST, package))
     host.install_package(package)
     host.write("/root/named.yaml", dhcp_example())

@@ -12,7 +12,7 @@ IMPORT = "vswitchctl import mininet --topo linear,2 --output /root/lab.yaml"
 
 
 def test_the_installed_package_runs_a_mininet_lab(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), PLAIN_HOST, package))
     host.install_package(package)
     assert "apt install mininet" in host.call(IMPORT).stderr

@@ -24,7 +24,7 @@ def device_states(host: Host) -> dict[str, str]:
 
 @pytest.mark.parametrize("nic", [MANAGEMENT_NIC, LONG_NAME])
 def test_network_manager_configures_the_host_port_and_leaves_the_nic_alone(hosts: Hosts, nic: str) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     switch = hosts.boot("rack", prepared_root(native_release(), PLAIN_HOST, package))
     rack = Rack(switch, (101,))
     switch.run("ip address add 192.0.2.254/24 dev management")
@@ -58,7 +58,7 @@ def test_network_manager_configures_the_host_port_and_leaves_the_nic_alone(hosts
 
 
 def test_the_udev_rule_hides_our_devices_that_look_like_nics(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), NETWORK_MANAGER_HOST, package))
     host.install_package(package)
     peer = host_port_peer("eth0")

@@ -21,7 +21,7 @@ def host(hosts: Hosts) -> Host:
 
     The host cannot download anything, so it takes the environment that pip has filled for the package.
     """
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), PLAIN_HOST, package))
     host.upload(package, "/var/tmp/package.deb")
     host.run(f"""

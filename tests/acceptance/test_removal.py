@@ -17,6 +17,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.timeout(900)
 
 STATE = "/var/lib/vswitchctl"
+SETTINGS = "/etc/vswitchctl/vswitchctl.conf"
 ARCHIVE = "/var/backups/vswitchctl-*.tar"
 SERVER = "unix:/run/vswitchctl/intent.sock"
 INSTALL = "dpkg -i /var/tmp/vswitchctl_*.deb"
@@ -42,12 +43,12 @@ driver.close()
 
 
 def boot(hosts: Hosts, name: str, rack: Rack | None = None) -> Host:
-    root = prepared_root(native_release(), PLAIN_HOST, prepared_package(native_release()))
+    root = prepared_root(native_release(), PLAIN_HOST, prepared_package())
     return hosts.boot(name, root, rack.plug_nics if rack else None)
 
 
 def install(host: Host) -> Host:
-    host.install_package(prepared_package(native_release()))
+    host.install_package(prepared_package())
     return host
 
 
@@ -94,9 +95,9 @@ def purge(host: Host, arguments: str = "") -> str:
 
 
 def purge_with_dependencies(host: Host) -> str:
-    host.run("apt-mark auto openvswitch-switch 'python3*' libvirt0 dnsmasq-base; apt-mark manual iproute2")
+    host.run("apt-mark auto openvswitch-switch libvirt0 dnsmasq-base; apt-mark manual iproute2")
     output = purge(host, "--autoremove -o APT::AutoRemove::SuggestsImportant=false")
-    assert not host.succeeds("command -v ovsdb-tool || command -v python3"), output
+    assert not host.succeeds("command -v ovsdb-tool"), output
     return output
 
 
@@ -113,7 +114,39 @@ def test_a_purge_together_with_the_dependencies_leaves_the_host_reachable(hosts:
     share_the_nic(host)
     purge_with_dependencies(host)
     host.run(PING_HOST)
-    assert not host.succeeds(f"ls {ARCHIVE}")
+    assert "shop1" in host.run(f"tar -xOf {ARCHIVE} ./intent.db")
+
+
+@pytest.mark.parametrize("state", [STATE, "/srv/state"])
+def test_the_archive_of_a_purge_brings_a_single_host_back(hosts: Hosts, state: str) -> None:
+    host = boot(hosts, "hv1")
+    host.write(SETTINGS, f"state_dir = {state}\n")
+    apply(install(host))
+    host.run(f"mkdir -p {state}/backups; vswitchctl db backup {state}/backups/mine.db")
+    backup = host.path(f"{state}/backups/mine.db").read_bytes()
+
+    assert f"{state} are saved in /var/backups" in purge(host)
+    assert not host.path(f"{state}/intent.db").exists()
+    assert host.run(f"stat -c %a {ARCHIVE}") == "600\n"
+
+    host.run(f"""
+        rm -rf {state}
+        install -d -m 700 {state}
+        tar -x -C {state} -f {ARCHIVE}
+        install -D -m 644 {state}/vswitchctl.conf {SETTINGS}
+    """)
+    install(host)
+    host.run("until ip netns exec shop1 ping -c 1 -W 1 10.1.0.12; do sleep 0.5; done")
+    assert host.path(f"{state}/backups/mine.db").read_bytes() == backup
+
+
+def test_a_purge_keeps_the_data_that_it_cannot_archive(hosts: Hosts) -> None:
+    host = install(boot(hosts, "hv1"))
+    apply(host)
+    host.run("mount -t tmpfs -o size=4k tmpfs /var/backups")
+    assert "could not be saved in /var/backups" in host.run("apt-get purge -y vswitchctl 2>&1")
+    host.run(f"grep -q shop1 {STATE}/intent.db; test -e {SETTINGS}")
+    assert host.run("ls /var/backups; ip netns list") == ""
 
 
 @pytest.mark.parametrize("dependency", ["openvswitch-common", "libvirt0"])
@@ -136,10 +169,9 @@ def test_a_removal_together_with_open_vswitch_keeps_the_addresses_and_the_data(h
     host = install(boot(hosts, "hv1"))
     apply(host)
     share_the_nic(host)
-    assert "addresses back to eth0" in host.run("apt-get remove -y vswitchctl 'python3*-minimal' 2>&1")
+    assert "addresses back to eth0" in host.run("apt-get remove -y vswitchctl openvswitch-common 2>&1")
     host.run(f"{PING_HOST}; grep -q shop1 {STATE}/intent.db")
-    assert "Python is no longer installed" in host.run("apt-get purge -y vswitchctl 2>&1")
-    assert not host.path(STATE).exists()
+    purge(host)
 
 
 def test_the_members_of_a_cluster_are_purged_one_after_another(hosts: Hosts) -> None:
@@ -176,7 +208,6 @@ def test_the_members_of_a_cluster_are_purged_one_after_another(hosts: Hosts) -> 
     wait_for_members(hv3, 2)
 
     assert "has left the database cluster" in purge(hv2)
-    assert not hv2.succeeds(f"ls {ARCHIVE}")
     wait_for_members(hv3, 1)
 
     assert "are saved in /var/backups" in purge(hv3)

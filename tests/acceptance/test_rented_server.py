@@ -145,7 +145,7 @@ def check_dns_rule(host, vm):
 # test_host_unharmed.py checks the remedy for each firewall in every run.
 @pytest.mark.parametrize("firewall", ["none", *for_soak(["ufw", "firewalld"])])
 def test_a_vm_reaches_the_internet_and_is_reached(provider, hosts, firewall):
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package), plug_nic)
     host.write("/etc/systemd/network/10-eth0.network", NETWORK)
     host.write("/etc/libvirt/qemu.conf", QEMU_CONF)

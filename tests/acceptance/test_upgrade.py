@@ -64,7 +64,7 @@ acls:
 
 
 def boot(hosts: Hosts, name: str, rack: Rack | None = None) -> Host:
-    root = prepared_root(native_release(), PLAIN_HOST, prepared_package(native_release()))
+    root = prepared_root(native_release(), PLAIN_HOST, prepared_package())
     return hosts.boot(name, root, rack.plug_nics if rack else None)
 
 
@@ -100,7 +100,7 @@ def read_files(host: Host) -> dict[str, str]:
 
 
 def test_edited_files_survive_a_failed_upgrade_an_upgrade_and_a_removal(hosts: Hosts, tmp_path: Path) -> None:
-    host, package = boot(hosts, "hv1"), with_changed_files(prepared_package(native_release()), tmp_path)
+    host, package = boot(hosts, "hv1"), with_changed_files(prepared_package(), tmp_path)
     upgrade(host, previous_package())
     host.run(f"""
         ip address add 192.0.2.1/32 dev lo
@@ -258,7 +258,7 @@ class Connections(ExitStack):
 def upgrade_under_traffic(host: Host, connections: Connections) -> None:
     """Use all connections, and open further ones, until the host has the new release."""
     with ThreadPoolExecutor(1) as thread:
-        upgrading = thread.submit(upgrade, host, prepared_package(native_release()))
+        upgrading = thread.submit(upgrade, host, prepared_package())
         for _ in range(20):  # More rounds could exceed the limit of 1,024 open files.
             connections.open_one_of_each_kind()
             connections.assert_all_are_alive()

@@ -21,7 +21,7 @@ nodes:
 
 
 def test_a_vm_on_the_userspace_datapath_keeps_its_traffic(hosts):
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package))
     host.write("/etc/libvirt/qemu.conf", QEMU_CONF)
     upload_image(host)

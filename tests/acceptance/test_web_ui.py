@@ -15,7 +15,7 @@ from tests.support.waiting import until
 
 @pytest.mark.timeout(900)
 def test_everyday_tasks_need_no_editor(hosts: Hosts) -> None:
-    package = prepared_package(native_release())
+    package = prepared_package()
     host = hosts.boot("hv1", prepared_root(native_release(), HYPERVISOR, package))
     upload_image(host)
     configure_libvirt({host: "192.0.2.1"})

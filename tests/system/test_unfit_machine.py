@@ -3,6 +3,8 @@
 import os
 import shutil
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -36,10 +38,16 @@ def write_program(path, line):
     path.chmod(0o755)
 
 
+def copy_scripts(directory):
+    shutil.copytree(ROOT / "scripts", directory / "scripts")
+    for name in (".python-version", ".node-version"):
+        shutil.copy(ROOT / name, directory)
+
+
 @pytest.fixture
 def script_error(tmp_path):
     """Return a function that runs a copy of a script where no package is installed, and apt always fails."""
-    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    copy_scripts(tmp_path)
     for program in ("apt-get", "dpkg-query"):
         write_program(tmp_path / program, "exit 1")
     environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
@@ -71,9 +79,41 @@ def test_only_a_recent_system_gets_as_far_as_apt(script_error, tmp_path, script,
 
 
 @pytest.mark.parametrize("script", README_COMMANDS)
-def test_a_script_names_an_old_python(script_error, tmp_path, script):
-    write_program(tmp_path / "old", "echo Python 3.9.2")
-    assert "is Python 3.9.2" in script_error(*with_file("old", "/usr/bin/python3"), script)
+def test_without_python_a_script_stops_before_apt_and_says_how_to_get_it(script_error, tmp_path, script):
+    write_program(tmp_path / "python3.15", "exit 127")  # A shim of pyenv does that.
+    error = script_error(script)
+    assert "needs Python 3.15" in error and "pyenv install 3.15" in error
+    assert "apt" not in error
+
+
+def test_an_environment_of_an_older_python_is_not_chosen(tmp_path):
+    copy_scripts(tmp_path)
+    run("/usr/bin/python3", "-m", "venv", "--without-pip", str(tmp_path / ".venv"))
+    command = ["bash", "-ec", ". scripts/lib/checks.sh; choose_python"]
+    chosen = subprocess.check_output(command, cwd=tmp_path, env={"PATH": os.environ["PATH"]}, text=True)
+    assert chosen.strip() == str(Path(sys.executable).resolve())
+
+
+def test_the_languages_are_found_in_the_path_that_sudo_has_replaced(short_tmp):
+    copy_scripts(short_tmp)
+    short_tmp.chmod(0o755)
+    for user, answer in (("root", "exit 127"), ("caller", "echo /home/$(id -u)")):
+        (short_tmp / user).mkdir(mode=0o755)
+        for program in ("python3.15", "node"):
+            write_program(short_tmp / user / program, answer)
+    script = '. scripts/lib/checks.sh; choose_python; use_node; echo "${PATH%%:*}"'
+    command = [
+        "sudo",
+        "env",
+        f"SUDO_UID={NOBODY}",
+        f"PATH={short_tmp}/root:{os.defpath}",
+        "bash",
+        "-ec",
+        script,
+    ]
+    environment = {"PATH": f"{short_tmp}/caller:{os.defpath}"}
+    found = subprocess.check_output(command, cwd=short_tmp, env=environment, text=True)
+    assert found.split() == [f"/home/{NOBODY}"] * 2
 
 
 def test_the_help_of_the_readme_commands_needs_no_privileges():
@@ -84,7 +124,9 @@ def test_the_help_of_the_readme_commands_needs_no_privileges():
 @pytest.fixture
 def user_error(short_tmp):
     """Return a function that runs a script without root, in that user's copy, with no package installed."""
-    shutil.copytree(ROOT / "scripts", short_tmp / "scripts")
+    copy_scripts(short_tmp)
+    for program in ("python3.15", "node"):  # The real ones may be in the home of another user.
+        write_program(short_tmp / program, f"echo {short_tmp}")
     write_program(short_tmp / "dpkg-query", "exit 1")
     run("chown", "-R", str(NOBODY), str(short_tmp))
     environment = {"PATH": f"{short_tmp}:{os.defpath}"}
@@ -93,7 +135,7 @@ def user_error(short_tmp):
 
 def test_the_guide_for_contributors_installs_what_the_quick_tier_demands(user_error):
     _, demanded = user_error("scripts/test", "--quick").split("sudo apt install")
-    installed = {"libvirt0", "libc6-dev"}  # libvirt-dev and python3-dev depend on these.
+    installed = {"libvirt0"}  # libvirt-dev depends on it.
     for line in commands("CONTRIBUTING.md"):
         installed.update(line.text.split())
     assert set(demanded.split()) <= installed

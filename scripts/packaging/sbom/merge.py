@@ -15,6 +15,13 @@ Json = dict[str, Any]
 BUNDLER = re.compile(r"@?esbuild[@/]")
 """The web UI lists esbuild as a dependency so that pip can build it, but no package contains esbuild."""
 
+PRODUCTS = {
+    "python": "python:python",
+    "libexpat": "libexpat_project:libexpat",
+    "openssl": "openssl:openssl",
+}
+"""The vendor and product in NIST's CPE dictionary, by which scanners find the advisories of C code."""
+
 
 def add_library(bom: Json, component: Json, dependencies: list[str]) -> None:
     bom["components"].append(component)
@@ -49,10 +56,31 @@ def add_manual(bom: Json, licenses: str) -> list[str]:
     return references
 
 
+def add_interpreter(bom: Json, pins: str) -> list[str]:
+    """Add Python and the libraries that come with it, and return their references."""
+    references = []
+    for pin in pins.splitlines():
+        name, version, build, checksum = pin.split()
+        purl = f"pkg:conda/{name}@{version}?build={build}&channel=conda-forge"
+        component = {
+            "bom-ref": purl,
+            "type": "platform" if name == "python" else "library",
+            "name": name,
+            "version": version,
+            "purl": purl,
+            "hashes": [{"alg": "SHA-256", "content": checksum}],
+        }
+        if name in PRODUCTS:
+            component["cpe"] = f"cpe:2.3:a:{PRODUCTS[name]}:{version}:*:*:*:*:*:*:*"
+        add_library(bom, component, [])
+        references.append(purl)
+    return references
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("version")
-    for name in ("python", "web_ui", "manual_licenses", "output"):
+    for name in ("python", "web_ui", "manual_licenses", "interpreter", "output"):
         parser.add_argument(name, type=Path)
     arguments = parser.parse_args()
 
@@ -67,6 +95,7 @@ def main() -> None:
     (needs,) = [entry for entry in bom["dependencies"] if entry["ref"] == package["bom-ref"]]
     needs["dependsOn"] += add_web_ui(bom, web_ui)
     needs["dependsOn"] += add_manual(bom, arguments.manual_licenses.read_text(encoding="utf-8"))
+    needs["dependsOn"] += add_interpreter(bom, arguments.interpreter.read_text(encoding="utf-8"))
 
     text = json.dumps(bom, indent=2, sort_keys=True) + "\n"
     error = JsonStrictValidator(SchemaVersion.V1_5).validate_str(text)

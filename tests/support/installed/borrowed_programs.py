@@ -50,7 +50,7 @@ class BorrowedPrograms(ExitStack):
 @contextmanager
 def borrowed_programs(directory: Path, root: Path | None = None) -> Iterator[BorrowedPrograms]:
     """Borrow the programs of a root, which is that of a hypervisor by default."""
-    lower = root or prepared_root(native_release(), HYPERVISOR, prepared_package(native_release()))
+    lower = root or prepared_root(native_release(), HYPERVISOR, prepared_package())
     layers = directory / "layers"
     layers.mkdir()
     with BorrowedPrograms(layers / "root") as programs:

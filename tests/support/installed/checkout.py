@@ -1,4 +1,4 @@
-"""The checkout, and the Debian releases for which it can build a package."""
+"""The checkout, and the Debian releases on which its package is tested."""
 
 import platform
 from pathlib import Path

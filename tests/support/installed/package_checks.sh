@@ -14,6 +14,12 @@ grep -q '^==== preact ' /usr/lib/vswitchctl/lib/python3.*/site-packages/vswitchc
 for file in index.html how-to/install.html search.html sections.js; do test -s "/usr/share/doc/vswitchctl/html/$file"; done
 grep -q '^==== lunr ' /usr/share/doc/vswitchctl/manual-licenses.txt
 test -z "$(find /usr/lib/vswitchctl -name 'mkdocs*')" # Only the build needs the generator.
+# Every compiled module loads. Python has the system's certificates, and its OpenSSL unless that is too old.
+python=/usr/lib/vswitchctl/bin/python3
+for module in /usr/lib/vswitchctl/lib/python3.*/lib-dynload/*.so; do "$python" -c "import $(basename "$module" | cut -d . -f 1)"; done
+"$python" -c 'import libvirt, ssl; assert ssl.create_default_context().get_ca_certs()'
+openssl=$("$python" -c 'import libvirt, ssl; print(open("/proc/self/maps").read())' | grep -oE '/.*/lib(ssl|crypto)\.so.*' | xargs dirname | sort -u)
+if grep -q ^12 /etc/debian_version; then [[ $openssl == /usr/lib/vswitchctl/lib/openssl ]]; else [[ $openssl == /usr/lib/*-gnu ]]; fi
 vswitchctl apply "$example" --yes | tail -n 1
 vswitchctl verify two-tenants --probe | tail -n 1
 ip netns exec red-web1 ping -i 0.01 -W 1 10.1.0.13 >/tmp/ping &
@@ -51,6 +57,9 @@ apt-get -q remove -y vswitchctl >/dev/null
 ip netns exec red-web1 ping -q -c 1 10.1.0.13 >/dev/null # removal leaves the networks
 dpkg -i /vswitchctl.deb >/dev/null
 [[ $(systemctl is-active vswitchctl) == active ]]
-apt-get -q purge -y vswitchctl
+apt-mark manual openvswitch-switch iproute2 >/dev/null
+apt-get -q purge -y --autoremove -o APT::AutoRemove::SuggestsImportant=false vswitchctl 2>&1 | tee /tmp/purged | grep vswitchctl
+if grep -E 'Traceback|not deleted' /tmp/purged; then exit 1; fi
+tar -xOf /var/backups/vswitchctl-*.tar ./intent.db | grep -c red-web1
 [[ ! $(ip netns) && ! $(ovs-vsctl list-br) && ! $(ip -o link | grep -v ' lo:\| ovs-') ]]
 [[ ! -e /var/lib/vswitchctl && ! -e /etc/vswitchctl && ! -e /usr/lib/vswitchctl ]]

@@ -25,15 +25,16 @@ def main() -> None:
     if arguments.neighbours:
         prepare_neighbours()
         return
-    prepare_root(native_release(), PLAIN_HOST, prepare_package(native_release()))
+    package = prepare_package()
+    prepare_root(native_release(), PLAIN_HOST, package)
     if arguments.site or arguments.upgrade:
         prepare_previous_package()
     if arguments.site:
         subprocess.run([CHECKOUT / "scripts/guest"], stdout=subprocess.DEVNULL, check=True)
         for role in (NETWORK_MANAGER_HOST, NETPLAN_HOST):
-            prepare_root(native_release(), role, prepare_package(native_release()))
+            prepare_root(native_release(), role, package)
         for release in RELEASES:
-            prepare_root(release, HYPERVISOR, prepare_package(release))
+            prepare_root(release, HYPERVISOR, package)
 
 
 if __name__ == "__main__":

@@ -36,12 +36,12 @@ nodes:
 """
 
 
-def try_release_upgrade(old_package: Path, new_package: Path) -> None:
-    """Check that the package and its data survive, also if the host reboots before it has the new package."""
+def try_release_upgrade(package: Path) -> None:
+    """Check that the package and its data survive, and that it then uses the system's OpenSSL."""
     with tempfile.TemporaryDirectory() as directory:
         print("==> installing the package on Debian 12, and downloading Debian 13", flush=True)
         disk = Disk.overlay(prepare_bare_root(12), Path(directory, "disk"))
-        disk.install(INSTALL, shutil.copyfile(old_package, Path(directory, "vswitchctl.deb")))
+        disk.install(INSTALL, shutil.copyfile(package, Path(directory, "vswitchctl.deb")))
         host = Host("hv1", disk)
         try:
             host.boot()
@@ -56,10 +56,7 @@ def try_release_upgrade(old_package: Path, new_package: Path) -> None:
             """)
             _upgrade_debian(host)
             _check_before_and_after_reboot(host)
-            print("==> installing the package for Debian 13", flush=True)
-            host.install_package(new_package)
-            host.run("apt-get -q autoremove -y; test ! -e /usr/bin/python3.11")
-            _check_before_and_after_reboot(host)
+            assert host.run("realpath /usr/lib/vswitchctl/lib/libssl.so.3").endswith("-gnu/libssl.so.3\n")
         finally:
             host.power_off()
     print("==> the package survives the upgrade to Debian 13", flush=True)

@@ -38,7 +38,7 @@ class Role:
     """Commands that run after the packages are installed."""
 
 
-PLAIN_HOST = Role("host", ("busybox",))
+PLAIN_HOST = Role("host", ("busybox", "python3"))  # Mininet would depend on Python.
 NETPLAN_HOST = Role("netplan", ("busybox", "ethtool", "dbus", "netplan.io"))
 HYPERVISOR = Role(
     "hypervisor",

@@ -45,7 +45,7 @@ class Site:
     """Three hypervisors in a rack, with Debian and libvirt but without vswitchctl."""
 
     def __init__(self, hosts: Hosts, release: int) -> None:
-        self.package = prepared_package(release)
+        self.package = prepared_package()
         root = prepared_root(release, HYPERVISOR, self.package)
         self._hosts, self._root = hosts, root
         self.rack = Rack(hosts.boot("rack", root), tuple(VLANS.values()))

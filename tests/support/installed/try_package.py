@@ -23,21 +23,14 @@ INSTALL = f"""
 apt-get -q update
 {APT_INSTALL} /vswitchctl.deb
 for tool in gcc pip pip3 make; do if command -v "$tool"; then exit 1; fi; done
+# Open vSwitch of Debian 12 depends on Python.
+if ! grep -q ^12 /etc/debian_version && command -v python3; then exit 1; fi
 {APT_INSTALL} man-db
 {MAKE_BOOTABLE}
 """
 
 
-def release_of(package: Path) -> int:
-    """Return the Debian release that is named in the file name of a package."""
-    for release in RELEASES:
-        if f"+debian{release}." in package.name:
-            return release
-    raise RuntimeError(f"{package} is not a package for Debian 12 or 13")
-
-
-def try_package(package: Path) -> None:
-    release = release_of(package)
+def try_package(package: Path, release: int) -> None:
     bare_root = prepare_bare_root(release)
     with tempfile.TemporaryDirectory() as directory:
         print(f"==> installing the package on a bare Debian {release}", flush=True)
@@ -61,15 +54,14 @@ def try_package(package: Path) -> None:
 
 def main(arguments: list[str]) -> None:
     files = [Path(argument) for argument in arguments if argument != "--release-upgrade"]
-    packages = files or map(prepare_package, RELEASES)
+    if len(files) > 1:
+        raise RuntimeError("name at most one package")
+    package = files[0] if files else prepare_package()
     if "--release-upgrade" in arguments:
-        by_release = {release_of(package): package for package in packages}
-        if by_release.keys() != {12, 13}:
-            raise RuntimeError("--release-upgrade needs one package for Debian 12 and one for Debian 13")
-        try_release_upgrade(by_release[12], by_release[13])
+        try_release_upgrade(package)
     else:
-        for package in packages:
-            try_package(package)
+        for release in RELEASES:
+            try_package(package, release)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ import tomllib
 from importlib.metadata import distributions, packages_distributions
 
 import pytest
-from packaging.markers import Environment, Marker, default_environment
+from packaging.markers import Marker
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -15,26 +15,18 @@ from tests.support.paths import ROOT
 
 RUNNING, TESTING = "requirements.txt", "requirements/test.txt"
 PACKAGES = {"vswitchctl", "openflow_apps"}
-SUPPORTED = ("3.11", "3.12", "3.13", "3.14", "3.15")
 PIN = re.compile(r"(?P<name>[a-z0-9][a-z0-9._-]*)==(?P<version>\S+)(?: ; (?P<marker>[^\\]+))? \\")
 HASH = re.compile(r" {4}--hash=sha256:[0-9a-f]{64}( \\)?")
 
 
-def pins(file: str, environment: Environment | None = None) -> dict[str, str]:
-    """Return the locked versions for an environment, by default this one."""
+def pins(file: str) -> dict[str, str]:
+    """Return the locked versions for this machine."""
     found = [match for line in (ROOT / file).read_text().splitlines() if (match := PIN.fullmatch(line))]
     return {
         canonicalize_name(pin["name"]): pin["version"]
         for pin in found
-        if not pin["marker"] or Marker(pin["marker"]).evaluate(environment)
+        if not pin["marker"] or Marker(pin["marker"]).evaluate()
     }
-
-
-def python(version: str) -> Environment:
-    """This machine, with another Python."""
-    environment = default_environment()
-    environment.update(python_version=version, python_full_version=f"{version}.0")
-    return environment
 
 
 def test_the_lock_pins_by_hash_and_names_no_index_and_no_path() -> None:
@@ -44,6 +36,18 @@ def test_the_lock_pins_by_hash_and_names_no_index_and_no_path() -> None:
         assert lines, path.name
         other = [line for line in lines if not (PIN.fullmatch(line) or HASH.fullmatch(line))]
         assert not other, f"{path.name}: {other}"
+
+
+def test_each_architecture_carries_the_required_python_and_the_same_versions() -> None:
+    lines = (ROOT / "requirements/interpreter.lock").read_text().splitlines()
+    versions = {"amd64": {}, "arm64": {}}
+    for line in lines:
+        if not line.startswith("#"):
+            architecture, name, version, _, checksum = line.split()
+            assert re.fullmatch("[0-9a-f]{64}", checksum)
+            versions[architecture][name] = version
+    assert versions["amd64"] == versions["arm64"]
+    assert versions["amd64"]["python"].startswith((ROOT / ".python-version").read_text().strip() + ".")
 
 
 def declared() -> dict[str, Requirement]:
@@ -94,18 +98,16 @@ def test_every_dependency_is_in_the_lock() -> None:
             assert pin and requirement.specifier.contains(pin), f"{file}: {requirement}"
 
 
-@pytest.mark.parametrize("version", SUPPORTED)
 @pytest.mark.parametrize("file", [RUNNING, TESTING])
-def test_what_a_package_wants_on_any_supported_python_is_in_the_lock(file: str, version: str) -> None:
+def test_what_a_package_wants_is_in_the_lock(file: str) -> None:
     """Judged by what the installed packages say of themselves; pip refuses a lock that lacks one of these."""
-    environment = python(version)
-    locked = pins(file, environment)
+    locked = pins(file)
     installed = {canonicalize_name(package.name): package for package in distributions()}
     absent = {
         f"{requirement}, by {name}"
         for name in locked.keys() & installed.keys()
         for requirement in map(Requirement, installed[name].requires or ())
-        if not requirement.marker or requirement.marker.evaluate({**environment, "extra": ""})
+        if not requirement.marker or requirement.marker.evaluate({"extra": ""})
         if canonicalize_name(requirement.name) not in locked
     }
     assert not absent

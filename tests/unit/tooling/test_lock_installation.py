@@ -4,6 +4,7 @@ import hashlib
 import os
 import re
 import subprocess
+import sys
 import zipfile
 from pathlib import Path
 
@@ -38,7 +39,7 @@ def test_a_newer_library_with_an_extra_is_ignored_and_a_missing_one_is_noticed(t
     library = offer(tmp_path, "library", "1.0", "Provides-Extra: toml")
     offer(tmp_path, "library", "2.0", "Provides-Extra: toml")
     venv = tmp_path / "venv"
-    subprocess.run(["/usr/bin/python3", "-m", "venv", venv], check=True)  # The scripts use its pip.
+    subprocess.run([sys.executable, "-m", "venv", venv], check=True)
 
     def install(lock: str) -> subprocess.CompletedProcess[str]:
         (tmp_path / "lock.txt").write_text(lock)

@@ -30,7 +30,7 @@ def call(checkout: Path, *options: str) -> subprocess.CompletedProcess[str]:
 
 def version_of(checkout: Path) -> str:
     revision, _ = call(checkout).stdout.split()
-    return f"0.10.0+debian12.{revision}"
+    return f"0.10.0+{revision}"
 
 
 def assert_ascending(*versions: str) -> None:
@@ -49,7 +49,7 @@ def assert_is_inexact(checkout: Path, remedy: str) -> None:
 def test_commits_sort_by_their_history_whatever_their_dates(
     checkout: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    versions = ["0.9.0+debian13.20991231.2359", "0.10.0+debian12.20991231.2359", version_of(checkout)]
+    versions = ["0.9.0+debian13.20991231.2359", "0.10.0+20991231.2359", version_of(checkout)]
     for time in (1800000000, 1800000000, 1700000000):
         monkeypatch.setenv("GIT_COMMITTER_DATE", f"{time} +0900")
         commit_all(checkout)
@@ -84,5 +84,5 @@ def test_a_checkout_without_its_history_is_no_upgrade_of_a_commit(checkout: Path
     for directory, remedy in ((tmp_path / "shallow", "--unshallow"), (checkout / "unpacked", "in a clone")):
         assert_is_inexact(directory, remedy)
         version = version_of(directory)
-        assert re.search(r"\.\d{8}\.\d{6}$", version)
+        assert re.search(r"\+\d{8}\.\d{6}$", version)
         assert_ascending("0.9.0+debian12.20991231.2359", version, first)
