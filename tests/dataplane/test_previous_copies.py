@@ -10,7 +10,7 @@ from tests.support.commands import run
 from tests.support.database import cluster_hosts, fill_database
 from tests.support.database.clients import SECONDS, Client
 from tests.support.lab.releases import installed
-from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.releases import BEFORE_SAFER_DEFAULTS
 from vswitchctl.intent.copies.restore import Restore
 from vswitchctl.intent.copies.saved_rows import RowFile
 from vswitchctl.intent.topologies.write_log import LOG_LENGTH
@@ -46,18 +46,18 @@ UPGRADE_KEYS = {
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
-    return installed(tmp_path_factory.mktemp("previous"), PREVIOUS_RELEASE.commit)
+    return installed(tmp_path_factory.mktemp("previous"), BEFORE_SAFER_DEFAULTS.commit)
 
 
 @pytest.fixture
 def old(release, tmp_path):
-    """Return a stopped host whose database the previous release has filled. Its copies are in `tmp_path`."""
+    """Return a stopped host whose database 0.13.0 has filled. Its copies are in `tmp_path`."""
     (tmp_path / "site.yaml").write_text(TOPOLOGY)
     with cluster_hosts.hosts(1) as (host,):
         folders = map(str, (host.settings.run_dir, host.settings.state_dir, tmp_path))
         env = os.environ | {"PYTHONPATH": str(release), "PYTHONSAFEPATH": "1"}
         version = run(sys.executable, fill_database.__file__, *folders, env=env)
-        assert version.strip() == PREVIOUS_RELEASE.version
+        assert version.strip() == BEFORE_SAFER_DEFAULTS.version
         yield host
 
 

@@ -44,10 +44,10 @@ def test_an_ordinary_host_uses_only_its_own_ports(pair: Lab) -> None:
         assert status_of(pair, GrantedRequest("hv2", "hv1", "POST", path), "guessed") == 403
 
 
-def test_a_host_of_the_previous_release_can_only_receive(pair: Lab, tmp_path: Path) -> None:
+def test_a_host_of_the_previous_release_receives_and_sends(pair: Lab, tmp_path: Path) -> None:
     pair.run("hv2", "sh", "-c", "kill -KILL $(cat /run/vswitchctl/daemon.pid)")
     release = installed(tmp_path, PREVIOUS_RELEASE.commit)
     pair.run("hv2", "env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl", "up")
     until(lambda: pair.in_sync("hv2"), "hv2 is in sync")
     assert probed(pair, "hv1", "one two --tcp 80")["outcome"] == "refused"
-    assert "runs this release" in pair.on("hv1", "vswitchctl", "trace", "two", "one", "--send").stderr
+    assert probed(pair, "hv1", "two one --tcp 80")["outcome"] == "refused"

@@ -1,4 +1,4 @@
-"""A cluster of 0.13.0 upgrades host by host, and keeps the traffic that the new defaults would take."""
+"""A topology of 0.13.0 keeps the traffic that newer defaults would take, through two upgrades."""
 
 import socket
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from tests.support.installed.sockets import accept, connect, listen
 from tests.support.lab.labs import Lab
 from tests.support.lab.releases import installed
 from tests.support.migration.guests import GuestLab
-from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.releases import BEFORE_SAFER_DEFAULTS, PREVIOUS_RELEASE
 from tests.support.vms.domain import Nic
 from tests.support.waiting import until
 
@@ -173,7 +173,8 @@ def test_an_upgrade_cuts_nothing_until_the_file_is_applied_again(
     former = ("env", f"PYTHONPATH={release}", "PYTHONSAFEPATH=1", "vswitchctl")
     file = tmp_path / "site.yaml"
     file.write_text(TOPOLOGY.replace("FIREWALL_NETWORKS", forwarders.networks) + forwarders.nodes)
-    monkeypatch.setenv("PYTHONPATH", release)
+    (tmp_path / "first").mkdir()
+    monkeypatch.setenv("PYTHONPATH", str(installed(tmp_path / "first", BEFORE_SAFER_DEFAULTS.commit)))
     monkeypatch.setenv("PYTHONSAFEPATH", "1")
 
     def words(*arguments: str) -> str:
@@ -192,11 +193,14 @@ def test_an_upgrade_cuts_nothing_until_the_file_is_applied_again(
     with GuestLab(file).running(*forwarders.lab_options) as lab, ExitStack() as cleanup:
         cleanup.callback(lab.end_guests)
         monkeypatch.undo()
-        assert {host["version"] for host in lab.api("hv1", "/hosts")} == {PREVIOUS_RELEASE.version}
+        assert {host["version"] for host in lab.api("hv1", "/hosts")} == {BEFORE_SAFER_DEFAULTS.version}
         forwarders.start(lab)
         lab.run("hv1", "sh", "-ec", CONTAINER)
         traffic = Traffic(lab, cleanup)
         settle()
+        for host in HOSTS:
+            lab.run(host, *former, "restart")
+            settle()
         for number, host in enumerate(HOSTS):
             lab.run(host, "vswitchctl", "restart")
             settle()
@@ -206,15 +210,6 @@ def test_an_upgrade_cuts_nothing_until_the_file_is_applied_again(
             settle()
             if host != "hv3":
                 lab.run("hv3", *former, *rule, f"910{number}")
-                settle()
-            if host == "hv2":
-                # The file of the web UI's editor has keys that hv3 does not know, and they must not reach it.
-                exported = tmp_path / "exported.yaml"
-                text = lab.api("hv1", "/topologies/site:file?upgrade_keys=true")["text"]
-                assert "admit_forwarded: true" in text
-                exported.write_text(text.replace("  back: {", "  back: {mac_ageing: 200, "))
-                assert exported.read_text() != text
-                lab.run("hv1", "vswitchctl", "apply", str(exported), "--yes")
                 settle()
 
         status = words("status")

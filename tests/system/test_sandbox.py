@@ -4,6 +4,7 @@ import json
 import re
 import socket
 import struct
+import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -153,6 +154,34 @@ def test_two_labs():
     user.save("test_two.py", two_labs)
     assert "2 passed" in user.run("env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", "pytest", "-W", "error")
     assert not user.processes()
+
+
+@pytest.mark.parametrize(
+    ("command", "answer"),
+    [
+        ("vswitchctl show topologies --json", "[]"),
+        ("python -c 'from vswitchctl.client import Client; print(Client().topologies())'", "()"),
+        ("sudo ovs-vsctl get Open_vSwitch . bridges", "[]"),
+        ("ovs-appctl dpif/show && echo answered", "answered"),
+    ],
+)
+def test_the_shell_comes_first_and_its_first_command_waits(user: User, command: str, answer: str) -> None:
+    command = command.replace("python", sys.executable)
+    printed = user.in_sandbox(f"test -e /run/vswitchctl/api.sock || echo early; {command}")
+    assert printed.split() == ["early", answer]
+
+
+def test_a_failed_start_is_reported_once_and_can_be_repeated(user: User, monkeypatch) -> None:
+    monkeypatch.setenv("VSWITCHCTL_LOG_LEVEL", "loud")
+    printed = user.in_sandbox("""
+        ovs-vsctl show || echo refused
+        unset VSWITCHCTL_LOG_LEVEL
+        vswitchctl up
+        ovs-vsctl show
+    """)
+    assert printed.count("the sandbox has not started") == 1
+    assert "VSWITCHCTL_LOG_LEVEL" in printed and "Traceback" not in printed
+    assert "refused" in printed and "Started the daemon" in printed
 
 
 def test_what_a_sandbox_leaves_out_is_refused(user: User) -> None:

@@ -132,6 +132,10 @@ def test_iperf_gives_mininet_a_rate_for_its_empty_connection(user: User, wait: s
     assert "/sec" in printed
 
 
+def test_mininet_works_as_the_first_command_of_a_new_sandbox(user: User) -> None:
+    assert "0% dropped (2/2 received)" in user.in_sandbox("sudo mn --test pingall")
+
+
 def test_mininet_starts_ryu_with_its_default_app(user: User) -> None:
     user.save("post", "sh ovs-ofctl dump-flows s1\n")
     printed = user.in_sandbox("sudo mn --controller ryu --mac --test pingall --post post")

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.support.lab.releases import installed
-from tests.support.releases import PREVIOUS_RELEASE
+from tests.support.releases import BEFORE_SAFER_DEFAULTS
 from tests.support.vms.adoption import (
     GATEWAY,
     HOST,
@@ -280,10 +280,10 @@ def test_an_adopted_network_behaves_like_its_twin(sites):
     run_steps(sites, seed=1)
 
 
-def test_an_adoption_of_the_previous_release_behaves_like_its_twin_after_the_upgrade(sites, tmp_path):
+def test_an_adoption_of_an_earlier_release_behaves_like_its_twin_after_the_upgrade(sites, tmp_path):
     adopted, twin = sites
     host = adopted.host
-    release = installed(tmp_path, PREVIOUS_RELEASE.commit)
+    release = installed(tmp_path, BEFORE_SAFER_DEFAULTS.commit)
     file = host.directory / "default.yaml"
     run_release(host, release, "up")
     run_release(host, release, "adopt", "default", "--yes", "--output", str(file))

@@ -17,6 +17,7 @@ from vswitchctl.api.middleware.access_control import Guard, calls_of
 from vswitchctl.api.middleware.head import HeadAsGet
 from vswitchctl.api.middleware.idempotency import IdempotencyKeys
 from vswitchctl.api.middleware.unknown_names import RefuseUnknownNames
+from vswitchctl.api.noun_router import NounRoute
 from vswitchctl.api.openapi import TAGS, describe
 from vswitchctl.api.routes import (
     acl_audits,
@@ -56,8 +57,10 @@ from vswitchctl.api.routes import (
 )
 from vswitchctl.api.routes.events import SharedSubscription
 from vswitchctl.api.routes.metrics import ApiMetrics, CountRequests
+from vswitchctl.features.conntrack.transfer import TRANSFER_PATH
 from vswitchctl.http_server.limits import ApiLimits, BodyLimit
 from vswitchctl.pki.tokens import TokenService
+from vswitchctl.vms.migration.arrived_vms import MACS_ROUTE
 from vswitchctl.web_ui.files import Page
 
 ROUTE_MODULES = (
@@ -107,6 +110,9 @@ ROUTES: tuple[BaseRoute, ...] = tuple(route for router in _ROUTERS for route in 
 
 The routes hold no application state, so several FastAPI applications can share them.
 """
+
+MIGRATION_PATHS = (TRANSFER_PATH, MACS_ROUTE)
+"""A VM that is paused or has just arrived waits for these routes, so they are built in advance."""
 
 MIN_GZIP_BYTES = 1024
 """The minimum size in bytes of a reply that is compressed. A smaller reply is mostly headers."""
@@ -164,4 +170,7 @@ def create_app(
     app.add_middleware(CountRequests, requests=app.state.metrics.requests)
     app.add_middleware(HeadAsGet)
     problems.install(app)
+    for route in ROUTES:
+        if isinstance(route, NounRoute) and route.path in MIGRATION_PATHS:
+            route.build()
     return app

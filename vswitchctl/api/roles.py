@@ -7,11 +7,12 @@ Tenants must see only their own data, so lists are filtered automatically. To al
 route, filter its reply with a `TenantDep` or `InventoryDep` parameter.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cache, partial
 from typing import Any
 
-from fastapi.routing import iter_route_contexts
+from fastapi.routing import RouteContext, iter_route_contexts
 from starlette.routing import BaseRoute, compile_path
 
 from vswitchctl.api.route_inputs import RouteInputs, read_inputs
@@ -88,27 +89,28 @@ class Calls:
         All tenants may read the URLs in `open_paths`, such as `/openapi.json`.
         """
         self._calls = []
-        for context in iter_route_contexts(list(routes)):
-            path = context.path
-            endpoint = context.endpoint
-            if path is None or endpoint is None:
-                raise TypeError(
-                    f"the API route {context.route!r} has no path or no handler function, so its "
-                    "permissions cannot be determined"
-                )
-            declared = getattr(endpoint, _ACCESS_ATTRIBUTE, Access(tenants=path in open_paths))
-            pattern, template, _ = compile_path(path)
-            for method in sorted(context.methods or ()):
-                self._calls.append(
-                    (pattern, Call(method, template, declared, endpoint, read_inputs(context)))
-                )
+        for route in iter_route_contexts(list(routes)):
+            if route.path is None:
+                raise TypeError(f"the API route {route.route!r} has no path, so its permissions are unknown")
+            pattern, template, _ = compile_path(route.path)
+            for method in sorted(route.methods or ()):
+                describe = partial(_describe_call, method, template, route, is_open=route.path in open_paths)
+                self._calls.append((method, pattern, cache(describe)))
 
-    def __iter__(self) -> Any:
-        return (call for _, call in self._calls)
+    def __iter__(self) -> Iterator[Call]:
+        return (describe() for _, _, describe in self._calls)
 
     def find(self, method: str, path: str) -> Call | None:
         """Return the API route for an HTTP method and path, or None if no route matches."""
-        for pattern, call in self._calls:
-            if call.method == method and pattern.match(path):
-                return call
+        for own_method, pattern, describe in self._calls:
+            if own_method == method and pattern.match(path):
+                return describe()
         return None
+
+
+def _describe_call(method: str, template: str, route: RouteContext, *, is_open: bool) -> Call:
+    """Read the permissions and the inputs of a route, which builds it."""
+    if route.endpoint is None:
+        raise TypeError(f"the API route {template} has no handler function, so its permissions are unknown")
+    declared = getattr(route.endpoint, _ACCESS_ATTRIBUTE, Access(tenants=is_open))
+    return Call(method, template, declared, route.endpoint, read_inputs(route))

@@ -41,6 +41,7 @@ The value is high to save time, because a CLI command produces little garbage.
 """
 
 _NOT_IN_SANDBOX = ("init", "vm", "migrate", "evacuate", "cluster", "lab", "service")
+_WITHOUT_DAEMON = ("validate", "convert", "schema", "version", "help", "completion")
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 """The ClickException class, which is the base class of all command-line parsing errors.
@@ -136,6 +137,8 @@ def _prepare_for_single_user(command: str) -> None:
             f"'vswitchctl {command}' does not work in a sandbox, which has no VMs, other hosts or services",
             f"leave it with 'exit', and {sandbox.USE_THE_HOST}",
         )
+    elif command not in _WITHOUT_DAEMON:
+        sandbox.wait_for_start()
 
 
 def main(arguments: list[str] | None = None) -> None:

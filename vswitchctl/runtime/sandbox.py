@@ -1,6 +1,8 @@
 """Find out whether this process runs in `vswitchctl sandbox`, and open its ports for the user outside."""
 
 import atexit
+import fcntl
+import os
 import socket
 from pathlib import Path
 from typing import Final
@@ -9,6 +11,15 @@ from vswitchctl.errors import UserError
 
 DIRECTORY: Final = Path("/run/vswitchctl-sandbox")
 """This directory exists only inside a sandbox."""
+
+START_LOCK: Final = DIRECTORY / "lock"
+"""The process that starts the switch and the daemon holds this lock, so that commands can wait for it."""
+
+STARTED: Final = DIRECTORY / "started"
+START_ERRORS: Final = DIRECTORY / "errors"
+
+STARTER_VARIABLE: Final = "SANDBOX_STARTER"
+"""This variable marks the processes of the start itself, which must not wait for it."""
 
 INNER_ADDRESS: Final = "\0vswitchctl-sandbox"
 """The init process publishes ports for the clients of this abstract socket in the sandbox's network."""
@@ -28,6 +39,22 @@ USE_THE_HOST: Final = "use the host's own daemon, which needs root"
 
 def is_inside() -> bool:
     return DIRECTORY.exists()
+
+
+def wait_for_start() -> None:
+    """Wait while a new sandbox starts its switch and its daemon, and return at once anywhere else.
+
+    If the start has failed, the first caller gets a UserError. Later ones go on, so that `up` can try again.
+    """
+    if STARTER_VARIABLE in os.environ or not START_LOCK.exists():
+        return
+    with START_LOCK.open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if STARTED.exists() or not START_ERRORS.exists():
+            return
+        reason = START_ERRORS.read_text().strip().removeprefix("error: ") or "its start was interrupted"
+        START_ERRORS.unlink()
+    raise UserError(f"the sandbox has not started: {reason}", "to try again, run: vswitchctl up")
 
 
 def warns_of_host() -> bool:

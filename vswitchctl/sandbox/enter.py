@@ -1,13 +1,11 @@
-"""Run a command in a sandbox, and start its daemon if necessary. The arguments are NAME COMMAND...
+"""Run a command in a sandbox, whose daemon starts meanwhile. The arguments are NAME COMMAND...
 
 Only a child can enter a PID namespace, so this process stays and stands in for the command.
 """
 
-import fcntl
 import os
 import re
 import signal
-import subprocess
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
@@ -23,6 +21,7 @@ from vswitchctl.sandbox.files import SPARE_HOME
 from vswitchctl.sandbox.private_tmp import as_seen_inside
 from vswitchctl.sandbox.programs import PROGRAMS
 from vswitchctl.sandbox.session import Session
+from vswitchctl.sandbox.start import start_in_background
 
 _KEPT_SETTINGS: Final = ("TIME_SCALE", "LOG_LEVEL", "LOG_FORMAT", "FTP_HELPERS")
 """The other settings could lead to another daemon, or to its files."""
@@ -63,7 +62,7 @@ def run(name: str, command: list[str], ports: Iterable[int] = ()) -> int:
         for port in ports:
             url = f"http://127.0.0.1:{session.publish(port)}"
             sys.stderr.write(f"note: outside the sandbox, only you can reach its port {port}, at {url}\n")
-        _start_daemon()
+        start_in_background()
         code = _run_child(command)
     return code if code >= 0 else _SIGNAL_EXIT - code
 
@@ -91,19 +90,6 @@ def _set_environment() -> None:
     os.environ["QT_X11_NO_MITSHM"] = "1"  # The X server cannot see the sandbox's shared memory.
     if SPARE_HOME.exists():
         os.environ["HOME"] = str(SPARE_HOME)
-
-
-def _start_daemon() -> None:
-    started = DIRECTORY / "started"
-    with (DIRECTORY / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if started.exists():
-            return
-        command = [sys.executable, "-P", "-m", "vswitchctl.cli.main", "up"]
-        result = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
-        if result.returncode:
-            sys.exit(1)  # `up` has printed the reason.
-        started.touch()
 
 
 def _run_child(command: list[str]) -> int:

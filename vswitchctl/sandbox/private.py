@@ -7,16 +7,17 @@ from contextlib import contextmanager
 
 from vswitchctl.errors import UserError
 from vswitchctl.sandbox.session import Session, enter_command
+from vswitchctl.sandbox.wait import WAIT_COMMAND
 
 
 @contextmanager
 def private_sandbox() -> Iterator[Session]:
     """Yield the session of a new sandbox whose daemon is ready."""
     with Session(f"client-{secrets.token_hex(8)}") as session:
-        command = [*enter_command(session.name), "true"]
+        command = [*enter_command(session.name), *WAIT_COMMAND]
         result = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
         )
         if result.returncode:
-            raise UserError(f"the sandbox has not started: {result.stderr.strip()}")
+            raise UserError(result.stderr.strip())
         yield session

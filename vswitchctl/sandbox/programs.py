@@ -5,6 +5,7 @@ Mininet is neither patched nor imported. Instead, init covers `/usr/local/sbin` 
 not survive the login shell of tmux.
 
 - `sudo`: It runs the command with the system's `PATH` first.
+- `ovs-vsctl` and the other clients of Open vSwitch: They wait until the sandbox has started the switch.
 - `ovs-vsctl`: A new bridge gets the userspace datapath, and after a new port, the devices of all namespaces
   lose their checksum offload.
 - `ethtool`: It keeps that offload off, although Mininet's `TCLink` turns it on.
@@ -27,7 +28,9 @@ from pathlib import Path
 from typing import Final
 
 from vswitchctl.drivers.syscalls import mount
+from vswitchctl.runtime.sandbox import STARTED
 from vswitchctl.sandbox.files import keep_host_directory
+from vswitchctl.sandbox.wait import WAIT_COMMAND
 
 PROGRAMS: Final = Path("/usr/local/sbin")
 """This directory is first in root's PATH, even after the login shell of tmux has reset that variable."""
@@ -35,6 +38,9 @@ PROGRAMS: Final = Path("/usr/local/sbin")
 _SCRIPTS: Final = Path(__file__).with_name("scripts")
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _ALWAYS_SUPPLIED: Final = ("sudo", "xhost")
+
+_SWITCH_CLIENTS: Final = ("ovs-vsctl", "ovs-ofctl", "ovs-appctl", "ovsdb-client", "ovs-tcpdump")
+_WAIT_FOR_START: Final = f"[ -e {STARTED} ] || {shlex.join(WAIT_COMMAND)} || exit\n"
 
 _RYU_PROGRAMS: Final = ("ryu", "ryu-manager", "osken-manager")
 """Mininet and handouts run these programs. One that is installed gets no substitute."""
@@ -68,12 +74,15 @@ def _link_controller(search_path: str) -> None:
 
 def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each script. It finds the program that it stands for in `$original`."""
-    for script in _SCRIPTS.iterdir():
-        original = shutil.which(script.name, path=search_path) or ""
-        if original or script.name in _ALWAYS_SUPPLIED:
+    bodies = dict.fromkeys(_SWITCH_CLIENTS, 'exec "$original" "$@"\n')
+    bodies |= {script.name: script.read_text() for script in _SCRIPTS.iterdir()}
+    for name, body in bodies.items():
+        original = shutil.which(name, path=search_path) or ""
+        if original or name in _ALWAYS_SUPPLIED:
             variables = {"original": original, "python": sys.executable, "system_path": _SYSTEM_PATH}
             settings = "".join(f"{name}={shlex.quote(value)}\n" for name, value in variables.items())
-            yield script.name, f"#!/bin/sh\n{settings}{script.read_text()}"
+            wait = _WAIT_FOR_START if name in _SWITCH_CLIENTS else ""
+            yield name, f"#!/bin/sh\n{settings}{wait}{body}"
     for name in _RYU_PROGRAMS:
         if not shutil.which(name, path=search_path):
             command = (sys.executable, "-P", "-m", "vswitchctl.cli.ryu_programs", name)

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, NoReturn
 
 from tests.support.daemon import forked
 from tests.support.daemon.service_limits import SITE_DIRECTORY
+from vswitchctl.api.app import ROUTES
 from vswitchctl.daemon.readiness import READY_FD
 from vswitchctl.drivers.processes import supervisor_process
 from vswitchctl.drivers.processes.pidfile import wait_exit
@@ -195,6 +196,8 @@ def _import_daemon() -> None:
         import_module(f"vswitchctl.daemon.{name}")
     for hooks_class in Hooks.__subclasses__():
         load_hooks(hooks_class)
+    for route in ROUTES:
+        route.build()
     gc.freeze()  # Otherwise the garbage collector of each process would copy all shared pages.
 
 
