@@ -61,7 +61,7 @@ def command_promises(name: str, command: Any) -> Iterator[Promise]:
     for param in command.params:
         if param.param_type_name == "argument":
             position += 1
-            shown_as = param.human_readable_name.upper().strip("[].")
+            shown_as = (param.metavar or param.name).upper().strip("[].")
             claims.append(f"argument {position} {shown_as}")
         else:
             shown_as = param.opts[0]
