@@ -6,7 +6,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from vswitchctl.model.warning_kinds import NOTE_CODES, group_by_kind, one_line, rank, warning_line
-lazy from vswitchctl.model.views.entities import DocumentFindingView
+lazy from vswitchctl.model.views.document_findings import DocumentFindingView
 lazy from vswitchctl.model.views.plan import PlanView
 lazy from vswitchctl.model.views.status import StatusView
 lazy from vswitchctl.model.views.warnings import WarningView

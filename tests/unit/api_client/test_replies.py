@@ -99,7 +99,9 @@ def test_a_complete_apply_imports_no_large_library(cli: CommandLine, names_a_vm:
     )
     assert "in sync" in result.stdout
     assert bool(re.search(r" vm1(?!:52)\b", result.stdout)) == names_a_vm
-    assert {"http.client", "httpx", "networkx", "yaml"} & set(result.stderr.split()) == {"http.client"}
+    imported = set(result.stderr.split())
+    assert {"http.client", "httpx", "networkx", "yaml"} & imported == {"http.client"}
+    assert "vswitchctl.model.document.topology" not in imported
 
 
 @pytest.fixture

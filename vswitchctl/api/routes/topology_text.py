@@ -12,7 +12,8 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.api.topology_validation import stored_standalone_nodes
 from vswitchctl.drivers.netlink.host_network import read_host_network
-from vswitchctl.model.views.entities import DocumentFindingView, ReadTopology, TopologyText
+from vswitchctl.model.views.document_findings import DocumentFindingView
+from vswitchctl.model.views.entities import ReadTopology, TopologyText
 from vswitchctl.model.views.tokens import Role
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.model.views.topology_file import EditedFileView, FileEdits, StarterView, TopologyFileView

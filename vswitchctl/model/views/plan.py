@@ -7,7 +7,7 @@ from pydantic import Field
 
 from vswitchctl.model.views.acls import RuleHits, merge_rule_hits
 from vswitchctl.model.views.common import View
-from vswitchctl.model.views.entities import DocumentFindingView
+from vswitchctl.model.views.document_findings import DocumentFindingView
 from vswitchctl.model.views.interruptions import InterruptionView, merge_interruptions
 from vswitchctl.model.views.warnings import WarningView, WithWarnings, merge_warnings
 

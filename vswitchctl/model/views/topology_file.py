@@ -5,7 +5,7 @@ from typing import Any, Literal, Self
 from pydantic import Field, StrictInt, model_validator
 
 from vswitchctl.model.views.common import RequestBody, View
-from vswitchctl.model.views.entities import DocumentFindingView
+from vswitchctl.model.views.document_findings import DocumentFindingView
 
 MAX_EDITS = 1000
 
