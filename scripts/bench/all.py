@@ -37,7 +37,6 @@ def machine() -> str:
         system.get("PRETTY_NAME", system["NAME"]),
         f"Linux {platform.release().partition('-')[0]}",
         f"Open vSwitch {version('ovs-vswitchd')}",
-        f"OVN {version('ovn-controller')}",
         f"Python {platform.python_version()}",
     ]
     return f"The table was measured with vswitchctl {__version__} on {', '.join(parts)}."

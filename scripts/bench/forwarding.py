@@ -27,12 +27,14 @@ import os
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 from unittest.mock import patch
 
 from scripts.bench.helpers.tcp_rates import connection_rate, throughput
+from scripts.bench.helpers.turns import take_turns
 from scripts.bench.peers.forwarding_peers import add_peers
 from tests.support.lab.labs import Lab
 from tests.support.lab.releases import installed
@@ -106,11 +108,8 @@ def measure(
     paths: Mapping[str, TcpPath], rate: Callable[[TcpPath, float], float], rounds: int, seconds: float
 ) -> dict[str, list[float]]:
     """Return the rate of each path in each round."""
-    rates: dict[str, list[float]] = {name: [] for name in paths}
-    for number in range(rounds):
-        for name in reversed(list(paths)) if number % 2 else paths:
-            rates[name].append(rate(paths[name], seconds))
-    return rates
+    sides = {name: partial(rate, path, seconds) for name, path in paths.items()}
+    return take_turns(sides, rounds, warm_up=0)  # Each measurement warms its own path up.
 
 
 def confidence_interval(values: Sequence[float]) -> tuple[float, float]:

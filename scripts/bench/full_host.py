@@ -10,24 +10,25 @@ vm_list_cpu_ms_N     `vswitchctl vm list` with N VMs.
 idle_cpu_ms_N        The CPU time per minute without any action. `memory_mb_N` is the resident memory.
 migrate_cpu_ms_N     A live migration of VM number N to the second host.
 redirected_ms_N      The time from that VM's pause until a ping arrives on its TAP device on the second host.
-storm_s              Start all VMs, ten at a time, until each has received a ping on its TAP device.
+storm_s              Start all VMs, ten at a time, until each has received a ping on its TAP device. The storm
+                     is divided into waves of 50, whose times are added up.
 storm_cpu_ms         The CPU time of the storm. `storm_switch_cpu_ms` is that of ovs-vswitchd.
 storm_port_*_ms      The time from the request to start a VM until its first ping.
 storm_late_max_ms    The longest time from libvirt's reply to that request until the VM's first ping.
 
-If OVN is installed, a single host then runs the same VMs with OVN. The names of those figures begin with
-`ovn_`, and their CPU time is that of ovn-northd and ovn-controller. The last line of the output is JSON.
+With OVN, a further host runs the same VMs, and takes turns with ours in each round and wave. Its figures
+begin with `ovn_`, and their CPU time is that of ovn-northd and ovn-controller. The last line is JSON.
 """
 
 import argparse
 import json
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import batched, pairwise
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
@@ -35,11 +36,14 @@ from typing import NamedTuple
 from scripts.bench.helpers.full_host_domains import Domains, Vm, for_each
 from scripts.bench.helpers.full_host_pings import Pings, add_neighbours, probe_namespace
 from scripts.bench.helpers.moving import Pauses
+from scripts.bench.helpers.turns import take_turns
 from scripts.bench.helpers.usage import cpu_seconds, resident_kb
 from scripts.bench.peers import ovn
 from scripts.bench.peers.full_host_ovn import OvnHost
 from tests.support.migration.guests import GuestLab
+from tests.support.vms.hypervisor import hypervisor
 from tests.support.waiting import until
+from vswitchctl.changes import openings
 from vswitchctl.lab.lab import API_SOCKET
 
 VSWITCHCTL = str(Path(sys.executable).with_name("vswitchctl"))
@@ -47,6 +51,8 @@ SOURCE = "hv1"
 TARGET = "hv2"
 MIDDLE = 100
 """A host with more VMs is also measured with this many."""
+
+WAVE = 50
 
 IDLE_WINDOW = 0.25
 IDLE_SHARE = 0.01
@@ -95,6 +101,8 @@ class OwnHost:
 
 
 Host = OwnHost | OvnHost
+Hosts = Mapping[str, Host]
+"""The hosts, by the prefix of their figures."""
 
 
 class Cost(NamedTuple):
@@ -124,50 +132,64 @@ def cost_of(host: Host, action: Callable[[], object]) -> Cost:
     return Cost(1000 * (cpu_seconds(*pids) - before), 1000 * (cpu_seconds(switch) - switch_before))
 
 
-def remove(host: Host, vms: Sequence[Vm]) -> None:
-    for_each(host.domains.stop, vms)
-    for_each(host.undefine, vms)
-    await_idle(host.controllers())
+def median_costs(
+    hosts: Hosts, rounds: int, action: Callable[[Host], object], undo: Callable[[Host], object]
+) -> dict[str, Cost]:
+    """Let the hosts take turns to undo an action and to do it again, and return what doing it costs."""
 
+    def turn(host: Host) -> Cost:
+        cost_of(host, partial(undo, host))
+        return cost_of(host, partial(action, host))
 
-def median_cost(host: Host, rounds: int, action: Callable[[], object], undo: Callable[[], object]) -> Cost:
-    """Run an action once to warm up, and then `rounds` times. The last round is not undone."""
-    cost_of(host, action)
-    costs = []
-    for _ in range(rounds):
-        cost_of(host, undo)
-        costs.append(cost_of(host, action))
-    return Cost(median(cost.controllers for cost in costs), median(cost.switch for cost in costs))
-
-
-def measure_new_vm(host: Host, vm: Vm, rounds: int) -> Figures:
-    """Define and start a VM several times, and leave it started."""
-    define = median_cost(host, rounds, partial(host.define, vm), partial(host.undefine, vm))
-    start = median_cost(host, rounds, partial(host.domains.start, vm), partial(host.domains.stop, vm))
+    sides = {prefix: partial(turn, host) for prefix, host in hosts.items()}
     return {
-        "define_cpu_ms": define.controllers,
-        "start_cpu_ms": start.controllers,
-        "start_switch_cpu_ms": start.switch,
+        prefix: Cost(*map(median, zip(*costs, strict=True)))
+        for prefix, costs in take_turns(sides, rounds).items()
     }
+
+
+def measure_new_vm(hosts: Hosts, vm: Vm, rounds: int) -> Figures:
+    """Define and start a VM several times. It must be started, and is so afterwards."""
+    starts = median_costs(
+        hosts, rounds, lambda host: host.domains.start(vm), lambda host: host.domains.stop(vm)
+    )
+    for host in hosts.values():
+        host.domains.stop(vm)
+    defines = median_costs(hosts, rounds, lambda host: host.define(vm), lambda host: host.undefine(vm))
+    figures = {}
+    for prefix, host in hosts.items():
+        cost_of(host, partial(host.domains.start, vm))
+        figures[f"{prefix}define_cpu_ms"] = defines[prefix].controllers
+        figures[f"{prefix}start_cpu_ms"] = starts[prefix].controllers
+        figures[f"{prefix}start_switch_cpu_ms"] = starts[prefix].switch
+    return figures
 
 
 def measure_command(host: OwnHost, rounds: int, *arguments: str) -> float:
     argv = [VSWITCHCTL, "--socket", str(host.machine.path(API_SOCKET)), *arguments]
-    command = partial(subprocess.run, argv, stdout=subprocess.DEVNULL, check=True)
-    return median_cost(
-        host, rounds, command, partial(time.sleep, HEALTH_CACHE_SECONDS - IDLE_WINDOW)
-    ).controllers
+    costs = median_costs(
+        {"": host},
+        rounds,
+        lambda _: subprocess.run(argv, stdout=subprocess.DEVNULL, check=True),
+        lambda _: time.sleep(HEALTH_CACHE_SECONDS - IDLE_WINDOW),
+    )
+    return costs[""].controllers
 
 
-def measure_idle(host: Host, seconds: float) -> Figures:
-    began = time.monotonic()
-    cost = cost_of(host, partial(time.sleep, seconds))
-    minutes = (time.monotonic() - began) / 60
-    return {
-        "idle_cpu_ms": cost.controllers / minutes,
-        "idle_switch_cpu_ms": cost.switch / minutes,
-        "memory_mb": sum(map(resident_kb, host.controllers())) / 1024,
-    }
+def measure_idle(hosts: Hosts, seconds: float) -> Figures:
+    """Measure all hosts in the same period."""
+    time.sleep(2 * openings.PAUSE)  # The daemon postpones some work after a change.
+    groups = {}
+    figures = {}
+    for prefix, host in hosts.items():
+        groups[f"{prefix}idle_cpu_ms"] = host.controllers()
+        groups[f"{prefix}idle_switch_cpu_ms"] = [host.switch()]
+        figures[f"{prefix}memory_mb"] = sum(map(resident_kb, host.controllers())) / 1024
+    before = {name: cpu_seconds(*pids) for name, pids in groups.items()}
+    time.sleep(seconds)
+    for name, pids in groups.items():
+        figures[name] = 1000 * (cpu_seconds(*pids) - before[name]) * 60 / seconds
+    return figures
 
 
 def measure_migration(host: OwnHost, vm: Vm, rounds: int) -> Figures:
@@ -190,8 +212,18 @@ def measure_migration(host: OwnHost, vm: Vm, rounds: int) -> Figures:
     return {"migrate_cpu_ms": median(cost.controllers for cost in costs), "redirected_ms": median(delays)}
 
 
-def measure_storm(host: Host, vms: Sequence[Vm]) -> Figures:
-    """Start the VMs, which must be defined and shut off."""
+class Wave(NamedTuple):
+    """A part of a boot storm. The lists have the milliseconds until each VM's first ping."""
+
+    seconds: float
+    cost: Cost
+    since_request: list[float]
+    since_start: list[float]
+
+
+def start_wave(host: Host, vms: Sequence[Vm]) -> Wave:
+    """Define the VMs, and measure their start."""
+    for_each(host.define, vms)
     addresses = host.addresses(vms)
     add_neighbours(host.probe, addresses)
     await_idle(host.controllers())
@@ -207,69 +239,91 @@ def measure_storm(host: Host, vms: Sequence[Vm]) -> Figures:
 
         cost = cost_of(host, lambda: (for_each(start, vms), pings.arrivals()))
         arrived = pings.arrivals()
-    waits = [1000 * (arrived[vm] - requested[vm]) for vm in vms]
+    return Wave(
+        seconds=max(*arrived.values(), *started.values()) - min(requested.values()),
+        cost=cost,
+        since_request=[1000 * (arrived[vm] - requested[vm]) for vm in vms],
+        since_start=[1000 * max(arrived[vm] - started[vm], 0) for vm in vms],
+    )
+
+
+def start_in_waves(hosts: Hosts, vms: Sequence[Vm]) -> dict[str, list[Wave]]:
+    groups = list(batched(vms, WAVE, strict=False))
+
+    def next_wave(host: Host) -> Callable[[], Wave]:
+        remaining = iter(groups)
+        return lambda: start_wave(host, next(remaining))
+
+    sides = {prefix: next_wave(host) for prefix, host in hosts.items()}
+    return take_turns(sides, len(groups), warm_up=0)  # The rounds with the first VM have warmed the hosts up.
+
+
+def storm_figures(prefix: str, waves: Sequence[Wave]) -> Figures:
+    waits = [wait for wave in waves for wait in wave.since_request]
     return {
-        "storm_s": max(*arrived.values(), *started.values()) - min(requested.values()),
-        "storm_cpu_ms": cost.controllers,
-        "storm_switch_cpu_ms": cost.switch,
-        "storm_port_median_ms": median(waits),
-        "storm_port_max_ms": max(waits),
-        "storm_late_max_ms": max(1000 * max(arrived[vm] - started[vm], 0) for vm in vms),
+        f"{prefix}storm_s": sum(wave.seconds for wave in waves),
+        f"{prefix}storm_cpu_ms": sum(wave.cost.controllers for wave in waves),
+        f"{prefix}storm_switch_cpu_ms": sum(wave.cost.switch for wave in waves),
+        f"{prefix}storm_port_median_ms": median(waits),
+        f"{prefix}storm_port_max_ms": max(waits),
+        f"{prefix}storm_late_max_ms": max(max(wave.since_start) for wave in waves),
     }
 
 
-def measure_size(host: Host, vm: Vm, options: argparse.Namespace) -> Figures:
-    """Measure a host on which all VMs before `vm` are started, and leave it as it was."""
-    figures = measure_new_vm(host, vm, options.rounds)
+def measure_size(own: OwnHost, hosts: Hosts, vm: Vm, options: argparse.Namespace) -> Figures:
+    """Measure hosts on which `vm` and all VMs before it are started."""
+    figures = measure_new_vm(hosts, vm, options.rounds)
     is_full = vm.number == options.vms
     if is_full:
-        figures |= measure_idle(host, options.idle)
-    if isinstance(host, OwnHost):
-        figures["status_cpu_ms"] = measure_command(host, options.rounds, "status")
-        figures["vm_list_cpu_ms"] = measure_command(host, options.rounds, "vm", "list")
-        if is_full or vm.number == 1:
-            figures |= measure_migration(host, vm, options.migrations)
-    remove(host, [vm])
+        figures |= measure_idle(hosts, options.idle)
+    figures["status_cpu_ms"] = measure_command(own, options.rounds, "status")
+    figures["vm_list_cpu_ms"] = measure_command(own, options.rounds, "vm", "list")
+    if is_full or vm.number == 1:
+        figures |= measure_migration(own, vm, options.migrations)
     return {f"{name}_{vm.number}": value for name, value in figures.items()}
 
 
-def measure_host(host: Host, options: argparse.Namespace, prefix: str = "") -> Figures:
-    """Fill the host in one boot storm, and empty it in steps."""
+def measure_hosts(own: OwnHost, hosts: Hosts, options: argparse.Namespace) -> Figures:
+    """Measure the hosts with one VM, and then fill them in steps."""
     figures: Figures = {}
 
     def record(results: Mapping[str, float]) -> None:
-        rounded = {prefix + name: round(value, 1) for name, value in results.items()}
+        rounded = {name: round(value, 1) for name, value in results.items()}
         print(", ".join(f"{name} {value}" for name, value in rounded.items()), flush=True)
         figures.update(rounded)
 
     vms = [Vm(number) for number in range(1, options.vms + 1)]
-    record(measure_size(host, vms[0], options))
-    for_each(host.define, vms)
-    record(measure_storm(host, vms))
-    for size in reversed(sizes_of(options.vms)):
-        remove(host, vms[size - 1 :])
-        record(measure_size(host, vms[size - 1], options))
-        del vms[size - 1 :]
-    remove(host, vms)
+    # This VM gets no ping before its wave, because the switch of OVN crashed at a second one with
+    # Open vSwitch 3.1.0 (the assertion in conn_update_state of lib/conntrack.c).
+    for host in hosts.values():
+        host.define(vms[0])
+        host.addresses(vms[:1])
+        host.domains.start(vms[0])
+    record(measure_size(own, hosts, vms[0], options))
+    for host in hosts.values():
+        host.domains.stop(vms[0])
+        host.undefine(vms[0])
+    storms: dict[str, list[Wave]] = {prefix: [] for prefix in hosts}
+    for started, size in pairwise([0, *sizes_of(options.vms)]):
+        for prefix, waves in start_in_waves(hosts, vms[started:size]).items():
+            storms[prefix] += waves
+            print(f"{prefix}waves: {', '.join(f'{wave.seconds:.1f} s' for wave in waves)}", flush=True)
+        record(measure_size(own, hosts, vms[size - 1], options))
+    for prefix, waves in storms.items():
+        record(storm_figures(prefix, waves))
     return figures
 
 
-def measure_own(options: argparse.Namespace) -> Figures:
-    with GuestLab(Path(__file__).with_suffix(".yaml")).running("--libvirt") as lab:
+def measure(options: argparse.Namespace, *, with_ovn: bool) -> Figures:
+    with ExitStack() as stack:
+        lab = stack.enter_context(GuestLab(Path(__file__).with_suffix(".yaml")).running("--libvirt"))
         for name in (SOURCE, TARGET):
             until(partial(lab.succeeds, name, "virsh", "net-info", "pool"), "libvirt has the network")
-        return measure_host(OwnHost(lab), options)
-
-
-def measure_ovn(options: argparse.Namespace) -> Figures:
-    """Start a lab host for its libvirt, and replace vswitchctl with OVN there."""
-    with ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vb")))
-        file = directory / "empty.yaml"
-        file.write_text("name: empty\nnodes: {br0: {kind: bridge}}\n")
-        lab = stack.enter_context(GuestLab(file).running("--libvirt"))
-        lab.run(SOURCE, "vswitchctl", "down", "--purge")
-        return measure_host(OvnHost(stack, directory, lab.machine(SOURCE)), options, "ovn_")
+        own = OwnHost(lab)
+        hosts: dict[str, Host] = {"": own}
+        if with_ovn:
+            hosts["ovn_"] = OvnHost(stack, stack.enter_context(hypervisor()))
+        return measure_hosts(own, hosts, options)
 
 
 def sizes_of(vms: int) -> list[int]:
@@ -299,8 +353,14 @@ def main() -> None:
     options = parser.parse_args()
     if not 2 <= options.vms <= 1000 or min(options.rounds, options.migrations, options.idle) < 1:
         parser.error("--vms must be from 2 to 1000, and the other options at least 1")
-    figures = measure_own(options) | (measure_ovn(options) if ovn.version() else {})
-    print(json.dumps({"bench": "full-host", "figures": figures, "ratios": ratios_of(figures, options.vms)}))
+    version = ovn.version()
+    figures = measure(options, with_ovn=bool(version))
+    ratios = ratios_of(figures, options.vms)
+    print(
+        json.dumps(
+            {"bench": "full-host", "figures": figures | {"ovn": version or "not compared"}, "ratios": ratios}
+        )
+    )
 
 
 if __name__ == "__main__":

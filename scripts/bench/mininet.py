@@ -20,14 +20,15 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import yaml
 
+from scripts.bench.helpers.turns import take_turns
 from scripts.bench.helpers.usage import cpu_seconds
 from scripts.bench.topology import Witness, names_in
 from vswitchctl.daemon import launch
@@ -188,20 +189,15 @@ def running_controller(directory: Path) -> Iterator[None]:
 
 def measure(bench: Bench, arguments: argparse.Namespace) -> dict[str, list[float]]:
     """Return the seconds of each round, by names such as 'mininet_build_plain'."""
-    times = defaultdict[str, list[float]](list)
-    sides = [("ours", bench.ours), ("mininet", bench.mininet)]
-    for number in range(1, arguments.rounds + 1):
-        for links in arguments.links:
-            for side, take_turn in sides:
-                build, remove = take_turn(links == "emulated")
-                times[f"{side}_build_{links}"].append(build)
-                times[f"{side}_remove_{links}"].append(remove)
-                load, *_ = os.getloadavg()
-                print(
-                    f"round {number}, {links}, {side}: {build:.2f} s, {remove:.2f} s, load {load:.1f}",
-                    flush=True,
-                )
-        sides.reverse()
+    times: dict[str, list[float]] = {}
+    for links in arguments.links:
+        is_emulated = links == "emulated"
+        sides = {"ours": partial(bench.ours, is_emulated), "mininet": partial(bench.mininet, is_emulated)}
+        for side, rounds in take_turns(sides, arguments.rounds).items():
+            times[f"{side}_build_{links}"] = [build for build, _ in rounds]
+            times[f"{side}_remove_{links}"] = [remove for _, remove in rounds]
+            listed = ", ".join(f"{build:.2f} s and {remove:.2f} s" for build, remove in rounds)
+            print(f"{links}, {side}: {listed}", flush=True)
     return times
 
 

@@ -1,13 +1,13 @@
-"""Measure what a change costs on a site with many hosts and VMs, and compare the result with OVN.
+"""Measure what a change costs on a site with many hosts and VMs, beside OVN or another release.
 
 Each host runs a real daemon in a lab. For each task, the benchmark reports the elapsed time, the CPU time of
 one daemon, averaged over the hosts and over the bystanders, and the CPU time of all processes of the site.
-The first host gets each request and the last host each new namespace, so the others are the bystanders. Each
-site settles before its first task. The results are medians, and the last line of the output is JSON.
+The first host gets each request and the last host each new namespace, so the others are the bystanders. The
+results are medians after one round that warms up, and the last line of the output is JSON.
 
 plan        `vswitchctl plan` with the unchanged file.
 apply_node  `vswitchctl apply` with one more namespace in the file, from the start of Python to its exit. It
-            includes the plan and the health check, and is compared with OVN's add_port.
+            includes the plan and the health check. OVN does the same as in add_port.
 apply_acls  `vswitchctl apply` with one more TCP port in ten ACLs.
 show_hosts  `vswitchctl show hosts`.
 add_port    One more namespace through the REST API, until all hosts have installed its flows.
@@ -16,14 +16,15 @@ chain       The same until only the namespace's host has its flows, while the by
 change_acl  One changed ACL through the REST API, until all hosts have installed its flows.
 idle        No command. It always runs, because its cost is subtracted from a bystander's in the other tasks.
             The other CPU times include this background work.
-idle_cost   The CPU time of an idle minute, for each second and host. Only clustered OVN is compared. This
-            task takes several minutes and has no rounds, so --rounds turns it off.
+idle_cost   The CPU time of an idle minute, for each second and host. This task has no rounds, so --rounds
+            turns it off unless --tasks names it.
 
-If OVN is installed, the benchmark also runs idle, add_port, chain and change_acl on the same logical site in
-OVN, where ovn-controller counts as the daemon:
+One peer runs at the same time, and takes turns with our site. The names of its figures begin as follows:
 
-ovn          Single database servers on Unix sockets.
-ovn_cluster  Raft clusters with as many members as the lab's cluster has, and TLS between the hosts.
+ovn_cluster_  OVN with TLS, and with Raft clusters that have as many members as ours. It has the tasks idle,
+              idle_cost, apply_node, add_port, chain and change_acl, and ovn-controller counts as its daemon.
+ovn_          With --standalone, OVN has single database servers on Unix sockets instead.
+release_      With --release, the peer is another installation of vswitchctl.
 """
 
 import argparse
@@ -36,19 +37,20 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
 from scripts.bench.helpers import site_topology
-from scripts.bench.helpers.site_idle import SETTLE_SECONDS, measure_idle
+from scripts.bench.helpers.site_idle import SETTLE_SECONDS, Processes, measure_idle
 from scripts.bench.helpers.site_topology import NAME, PROBE_NETWORK, WEB_PORTS, Endpoint
-from scripts.bench.helpers.usage import cpu_seconds, resident_kb
+from scripts.bench.helpers.turns import elapsed_ms, take_turns
+from scripts.bench.helpers.usage import cpu_seconds, resident_kb, started_processes, with_descendants
 from scripts.bench.peers import ovn
-from scripts.bench.peers.site_ovn import BFD_INTERVAL_MS, DEFAULT_BFD_INTERVAL_MS, OvnSite
+from scripts.bench.peers.site_ovn import OvnSite
 from vswitchctl.api_client.client import Client
 from vswitchctl.changes import openings
 from vswitchctl.lab.lab import API_SOCKET, LABS, Lab
@@ -73,19 +75,17 @@ Rounds = Mapping[str, int]
 
 ROUNDS: Rounds = {
     "idle_cost": 1,
-    "idle": 9,
+    "idle": 5,
     **dict.fromkeys(("plan", "apply_acls", "show_hosts"), 5),
     **dict.fromkeys(("apply_node", "add_port", "chain", "change_acl"), 15),
 }
 
-OVN_TASKS = {"apply_node": "add_port", "add_port": "add_port", "chain": "chain", "change_acl": "change_acl"}
-"""The task of OVN with which each of our tasks is compared."""
 
-
-def vswitchctl(*arguments: str, environment: dict[str, str] | None = None) -> None:
+def vswitchctl(program: str, *arguments: str, environment: dict[str, str] | None = None) -> None:
     """Run a vswitchctl command, and exit with its output if it fails."""
-    command = [VSWITCHCTL, *arguments]
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    # The launcher's PYTHONPATH would give another release our modules.
+    own = {name: value for name, value in (environment or os.environ).items() if name != "PYTHONPATH"}
+    result = subprocess.run([program, *arguments], env=own, capture_output=True, text=True, check=False)
     if result.returncode:
         sys.exit(f"bench/site: vswitchctl {' '.join(arguments)} failed:\n{result.stdout}{result.stderr}")
 
@@ -117,7 +117,7 @@ class Changes:
 
 
 class Cost(NamedTuple):
-    """The medians of a task in milliseconds."""
+    """The milliseconds of a task."""
 
     elapsed: float
     daemon_cpu: float
@@ -141,11 +141,21 @@ class Cost(NamedTuple):
         return dict(zip(names, self, strict=True))
 
 
-def site_cpu_seconds() -> float:
-    """Return the CPU time of all processes in the benchmark's PID namespace, and of its finished commands."""
+@dataclass
+class Site:
+    """A running site. `preparations` has the unmeasured work before a task, and `check` runs after all."""
+
+    processes: Processes
+    tasks: Mapping[str, Callable[[], object]]
+    check: Callable[[], object]
+    preparations: Mapping[str, Callable[[], object]] = field(default_factory=dict)
+    members: int = 0
+
+
+def site_cpu_seconds(roots: Collection[int]) -> float:
+    """Return the CPU time of a site's processes, of the benchmark, and of its finished commands."""
     commands = resource.getrusage(resource.RUSAGE_CHILDREN)
-    running = (int(process.name) for process in Path("/proc").glob("[0-9]*"))
-    return cpu_seconds(*running) + commands.ru_utime + commands.ru_stime
+    return cpu_seconds(os.getpid(), *with_descendants(roots)) + commands.ru_utime + commands.ru_stime
 
 
 @contextmanager
@@ -157,60 +167,62 @@ def paused(processes: Sequence[int]) -> Iterator[None]:
         yield
 
 
-def measure(
-    task: Callable[[], object],
-    rounds: int,
-    daemons: Sequence[int] = (),
-    prepare: Callable[[], object] = lambda: None,
-    *,
-    pauses_bystanders: bool = False,
-) -> Cost:
-    """Run a task several times, and return what it costs. `daemons` is in the order of the hosts."""
+def run_once(site: Site, task: str) -> Cost:
+    roots, daemons = site.processes
     bystanders = daemons[1:-1]
-    samples = []
-    for _ in range(rounds):
-        prepare()
-        site_start = site_cpu_seconds()
-        cpu_start = cpu_seconds(*daemons)
-        bystander_start = cpu_seconds(*bystanders)
-        with paused(bystanders if pauses_bystanders else ()):
-            start = time.perf_counter()
-            task()
-            elapsed = time.perf_counter() - start
-        time.sleep(SETTLE_INTERVAL)
-        cpu = (cpu_seconds(*daemons) - cpu_start) / max(len(daemons), 1)
-        bystander_cpu = (cpu_seconds(*bystanders) - bystander_start) / max(len(bystanders), 1)
-        samples.append((elapsed, cpu, bystander_cpu, site_cpu_seconds() - site_start))
-    return Cost(*(1000 * statistics.median(column) for column in zip(*samples, strict=True)))
+    if task in site.preparations:
+        site.preparations[task]()
+    site_start = site_cpu_seconds(roots)
+    cpu_start = cpu_seconds(*daemons)
+    bystander_start = cpu_seconds(*bystanders)
+    with paused(bystanders if task == "chain" else ()):
+        elapsed = elapsed_ms(site.tasks[task])
+    time.sleep(SETTLE_INTERVAL)
+    return Cost(
+        elapsed,
+        daemon_cpu=1000 * (cpu_seconds(*daemons) - cpu_start) / len(daemons),
+        bystander_cpu=1000 * (cpu_seconds(*bystanders) - bystander_start) / max(len(bystanders), 1),
+        site_cpu=1000 * (site_cpu_seconds(roots) - site_start),
+    )
 
 
-def measure_idle_round(daemons: Sequence[int], rounds: Rounds) -> Cost:
-    return measure(lambda: None, rounds.get("idle", ROUNDS["idle"]), daemons)
+def measure(sites: Mapping[str, Site], task: str, rounds: int) -> dict[str, Cost]:
+    """Let the sites that have the task take turns, and return their median costs."""
+    sides = {prefix: partial(run_once, site, task) for prefix, site in sites.items() if task in site.tasks}
+    return {
+        prefix: Cost(*map(statistics.median, zip(*costs, strict=True)))
+        for prefix, costs in take_turns(sides, rounds).items()
+    }
 
 
-def measure_lab(
-    stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, settle: float
-) -> dict[str, float]:
-    """Start the site in a lab, and measure each task there."""
-    file = directory / "site.yaml"
-    lab = f"bench-{os.getpid()}"
+def memory_directory(stack: ExitStack) -> Path:
+    return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vb", dir=MEMORY_DIRECTORY)))
+
+
+def start_lab(stack: ExitStack, program: str, lab: str, hosts: int, vms: int) -> Site:
+    """Start the site in a lab, with the vswitchctl command `program`."""
+    file = memory_directory(stack) / "site.yaml"
     changes = Changes(hosts)
+    run = partial(vswitchctl, program)
 
     def write_file(edit: Callable[[], object] = lambda: None) -> None:
         edit()
         file.write_text(site_topology.file_text(hosts, vms, changes.added, changes.web_ports))
 
     write_file()
+    others = started_processes()
     stack.callback(subprocess.run, [VSWITCHCTL, "lab", "down", lab], stdout=subprocess.DEVNULL)
-    lab_up = partial(vswitchctl, "lab", "up", str(file), "--name", lab, "--timeout", str(COMMAND_TIMEOUT))
     default_timeouts = {**os.environ, "VSWITCHCTL_TIME_SCALE": "1"}  # The lab's daemons inherit the variable.
-    figures = {"lab_up_ms": measure(partial(lab_up, environment=default_timeouts), 1).elapsed}
-    figures["members"] = len(Lab(lab).plan.members)
+    run(
+        "lab", "up", str(file), "--name", lab, "--timeout", str(COMMAND_TIMEOUT), environment=default_timeouts
+    )
     machines = [Machine(LABS / lab / "hosts" / f"hv{number}") for number in range(1, hosts + 1)]
-    daemons = [machine.processes()["daemon"] for machine in machines]
+    processes = Processes(
+        started_processes() - others, [machine.processes()["daemon"] for machine in machines]
+    )
     socket = machines[0].path(API_SOCKET)
     client = stack.enter_context(Client(socket))
-    command = partial(vswitchctl, "--socket", str(socket))
+    command = partial(run, "--socket", str(socket))
 
     def add_port(wait: float | None) -> OperationView:
         endpoint = changes.next_namespace()
@@ -230,76 +242,81 @@ def measure_lab(
             client.change_policy(NAME, PolicyChange("acls", PROBE_NETWORK, rules), wait=COMMAND_TIMEOUT)
         )
 
-    def record(name: str, task: Callable[[], object], prepare: Callable[[], object] = lambda: None) -> None:
-        if name in rounds:
-            cost = measure(task, rounds[name], daemons, prepare, pauses_bystanders=name == "chain")
-            figures.update(cost.above(idle).report(f"{hosts}x{vms}", name))
+    def check() -> None:
+        """Prove with a real packet that the last namespace is reachable from the first host."""
+        ping = ("ip", "netns", "exec", "probe1", "ping", "-c", "1", "-w", "10", changes.last_namespace.ip)
+        run("lab", "exec", lab, "hv1", *ping)
 
     apply = partial(command, "apply", str(file), "--yes")
-    if "idle_cost" in rounds:
-        figures |= measure_idle(hosts, daemons)
-    else:
-        time.sleep(settle)
-    idle = measure_idle_round(daemons, rounds)
-    figures |= idle.report(f"{hosts}x{vms}", "idle")
-    record("plan", partial(command, "plan", str(file)))
-    record("apply_node", apply, partial(write_file, changes.next_namespace))
-    record("apply_acls", apply, partial(write_file, changes.next_web_ports))
-    record("show_hosts", partial(command, "show", "hosts"))
-    record("add_port", lambda: require_done(add_port(COMMAND_TIMEOUT)))
-    record("chain", add_port_on_its_host)
-    record("change_acl", change_acl)
-    # A real packet proves that the last namespace is reachable from the first host.
-    ping = ("ip", "netns", "exec", "probe1", "ping", "-c", "1", "-w", "10", changes.last_namespace.ip)
-    vswitchctl("lab", "exec", lab, "hv1", *ping)
-    return figures | {"memory_mb": max(map(resident_kb, daemons)) / 1024}
+    tasks: dict[str, Callable[[], object]] = {
+        "idle": lambda: None,
+        "plan": partial(command, "plan", str(file)),
+        "apply_node": apply,
+        "apply_acls": apply,
+        "show_hosts": partial(command, "show", "hosts"),
+        "add_port": lambda: require_done(add_port(COMMAND_TIMEOUT)),
+        "chain": add_port_on_its_host,
+        "change_acl": change_acl,
+    }
+    preparations = {
+        "apply_node": partial(write_file, changes.next_namespace),
+        "apply_acls": partial(write_file, changes.next_web_ports),
+    }
+    return Site(processes, tasks, check, preparations, len(Lab(lab).plan.members))
 
 
-def measure_ovn(
-    stack: ExitStack, directory: Path, hosts: int, vms: int, rounds: Rounds, settle: float, members: int = 0
-) -> dict[str, float]:
-    """Start the same site in OVN, and measure the tasks that it has. `OvnSite` describes `members`."""
-    site = OvnSite(stack, directory, hosts, vms, members)
+def start_ovn(stack: ExitStack, hosts: int, vms: int, members: int) -> Site:
+    """Start the same site in OVN. `OvnSite` describes `members`."""
+    others = started_processes()
+    site = OvnSite(stack, memory_directory(stack), hosts, vms, members)
     changes = Changes(hosts)
     tasks: dict[str, Callable[[], object]] = {
+        "idle": lambda: None,
+        "apply_node": lambda: site.add_namespace(changes.next_namespace()),
         "add_port": lambda: site.add_namespace(changes.next_namespace()),
         "chain": lambda: site.add_namespace(changes.next_namespace(), awaits_all=False),
         "change_acl": lambda: site.set_web_ports(changes.next_web_ports()),
     }
-    product_name = "ovn_cluster" if members else "ovn"
+    processes = Processes(started_processes() - others, site.controllers())
+    return Site(processes, tasks, lambda: site.check(changes.last_namespace, changes.web_ports[-1]))
+
+
+def measure_size(
+    hosts: int, vms: int, rounds: Rounds, options: argparse.Namespace, peer: str
+) -> dict[str, float]:
+    """Start our site and that of the peer, if there is one, and measure each task on both."""
+    label = f"{hosts}x{vms}"
     figures: dict[str, float] = {}
-    if members and "idle_cost" in rounds:
-        site.set_bfd_interval(DEFAULT_BFD_INTERVAL_MS)
-        figures |= measure_idle(hosts, prefix="ovn_cluster_slow_failover_")
-        site.set_bfd_interval(BFD_INTERVAL_MS)
-        figures |= measure_idle(hosts, prefix="ovn_cluster_")
-    else:
-        time.sleep(settle)
-    idle = measure_idle_round(site.controllers(), rounds)
-    figures |= idle.report(f"{hosts}x{vms}", f"{product_name}_idle")
-    for task in filter(rounds.__contains__, tasks):
-        cost = measure(tasks[task], rounds[task], site.controllers(), pauses_bystanders=task == "chain")
-        figures |= cost.above(idle).report(f"{hosts}x{vms}", f"{product_name}_{task}")
-    site.check(changes.last_namespace, changes.web_ports[-1])
-    return figures
+    with ExitStack() as stack:
+        ours = start_lab(stack, VSWITCHCTL, f"bench-{os.getpid()}", hosts, vms)
+        sites = {"": ours}
+        if peer == "release_":
+            sites[peer] = start_lab(stack, options.release, f"release-{os.getpid()}", hosts, vms)
+        elif peer and hosts <= MAX_OVN_HOSTS:
+            sites[peer] = start_ovn(stack, hosts, vms, 0 if options.standalone else ours.members)
+        time.sleep(options.settle)
+        if "idle_cost" in rounds:
+            figures |= measure_idle(hosts, {prefix: site.processes for prefix, site in sites.items()})
+        idle = measure(sites, "idle", rounds.get("idle", ROUNDS["idle"]))
+        for prefix, cost in idle.items():
+            figures |= cost.report(label, f"{prefix}idle")
+        for task in ours.tasks:
+            if task in rounds and task != "idle":
+                for prefix, cost in measure(sites, task, rounds[task]).items():
+                    figures |= cost.above(idle[prefix]).report(label, prefix + task)
+        for site in sites.values():
+            site.check()
+        return figures | {"memory_mb": max(map(resident_kb, ours.processes.daemons)) / 1024}
 
 
-def measure_size(hosts: int, vms: int, rounds: Rounds, settle: float, *, with_ovn: bool) -> dict[str, float]:
-    """Measure vswitchctl and then each arrangement of OVN, one at a time."""
-    figures: dict[str, float] = {}
-
-    def run(measure_site: Callable[[ExitStack, Path, int, int, Rounds, float], dict[str, float]]) -> None:
-        with (
-            tempfile.TemporaryDirectory(prefix="vb", dir=MEMORY_DIRECTORY) as directory,
-            ExitStack() as stack,
-        ):
-            figures.update(measure_site(stack, Path(directory), hosts, vms, rounds, settle))
-
-    run(measure_lab)
-    if with_ovn:
-        run(measure_ovn)
-        run(partial(measure_ovn, members=int(figures["members"])))
-    return figures
+def ratios_to_peer(results: Mapping[str, float], label: str, peer: str) -> dict[str, float]:
+    compared = {task: f"{task}_ms" for task in ROUNDS if task != "idle"}
+    compared |= {"bystander_cpu": "add_port_bystander_cpu_ms", "idle_cost": "idle_site_ms_per_s"}
+    return {
+        f"{name}_{label}_vs_{peer.rstrip('_')}": results[figure] / results[peer + figure]
+        for name, figure in compared.items()
+        if results.get(peer + figure, 0) > 0
+    }
 
 
 def size(text: str) -> tuple[int, int]:
@@ -313,44 +330,44 @@ def main() -> None:
     parser.add_argument(
         "--sizes", type=size, nargs="+", default=[(8, 100), (8, 1000), (24, 1000)], metavar="HOSTSxVMS"
     )
-    parser.add_argument("--tasks", nargs="+", choices=list(ROUNDS), default=list(ROUNDS), metavar="TASK")
+    parser.add_argument("--tasks", nargs="+", choices=list(ROUNDS), metavar="TASK")
     parser.add_argument(
-        "--rounds", type=int, help="default: 15 for apply_node, add_port, chain and change_acl, else 5 or 9"
+        "--rounds", type=int, help="default: 15 for apply_node, add_port, chain and change_acl, else 5"
     )
     parser.add_argument(
         "--settle", type=float, default=SETTLE_SECONDS, help="the seconds before a site's first task"
     )
+    peers = parser.add_mutually_exclusive_group()
+    peers.add_argument("--standalone", action="store_true", help="run OVN without Raft and TLS")
+    peers.add_argument("--release", metavar="COMMAND", help="the path of another release's vswitchctl")
     options = parser.parse_args()
-    rounds = {task: options.rounds or ROUNDS[task] for task in options.tasks}
-    if options.rounds:
+    rounds = {task: options.rounds or ROUNDS[task] for task in options.tasks or ROUNDS}
+    if options.rounds and not options.tasks:
         rounds.pop("idle_cost", None)
-    has_ovn = bool(ovn.version())
+    version = "" if options.release else ovn.version()
+    peer = "release_" if options.release else ""
+    if version:
+        peer = "ovn_" if options.standalone else "ovn_cluster_"
     previous = ""
     figures: dict[str, float] = {}
-    ratios = {}
+    ratios: dict[str, float] = {}
     for hosts, vms in options.sizes:
         label = f"{hosts}x{vms}"
-        results = measure_size(
-            hosts, vms, rounds, options.settle, with_ovn=has_ovn and hosts <= MAX_OVN_HOSTS
-        )
+        results = measure_size(hosts, vms, rounds, options, peer)
         figures |= {f"{name}_{label}": round(value, 1) for name, value in results.items()}
-        for task, peer in product(OVN_TASKS, ("ovn", "ovn_cluster")):
-            if task in rounds and f"{peer}_{OVN_TASKS[task]}_ms" in results:
-                peer_ms = results[f"{peer}_{OVN_TASKS[task]}_ms"]
-                ratios[f"{task}_{label}_vs_{peer}"] = results[f"{task}_ms"] / peer_ms
-        peer_cpu = results.get("ovn_cluster_add_port_bystander_cpu_ms", 0)
-        if peer_cpu > 0:
-            ratios[f"bystander_cpu_{label}_vs_ovn_cluster"] = results["add_port_bystander_cpu_ms"] / peer_cpu
-        if "ovn_cluster_idle_site_ms_per_s" in results:
-            idle_ratio = results["idle_site_ms_per_s"] / results["ovn_cluster_idle_site_ms_per_s"]
-            ratios[f"idle_cost_{label}_vs_ovn_cluster"] = idle_ratio
+        if peer:
+            ratios |= ratios_to_peer(results, label, peer)
         for task in ("apply_node", "add_port"):
             if previous and task in rounds:
                 cost, previous_cost = (figures[f"{task}_cpu_ms_{name}"] for name in (label, previous))
                 ratios[f"{task}_{label}_vs_{previous}"] = cost / previous_cost
         previous = label
     ratios = {name: round(ratio, 3) for name, ratio in ratios.items()}
-    print(json.dumps({"bench": "site", "figures": figures, "ratios": ratios}))
+    print(
+        json.dumps(
+            {"bench": "site", "figures": figures | {"ovn": version or "not compared"}, "ratios": ratios}
+        )
+    )
 
 
 if __name__ == "__main__":

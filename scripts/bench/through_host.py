@@ -8,9 +8,12 @@ import argparse
 import json
 import subprocess
 import tempfile
+from functools import partial
+from operator import truediv
 from pathlib import Path
 from statistics import median
 
+from scripts.bench.helpers.turns import take_turns
 from tests.support.commands import run
 from tests.support.daemon.stack import started
 from tests.support.scenarios.rented_server import FAR4, PROVIDER, provider
@@ -65,18 +68,15 @@ def main() -> None:
         file.flush()
         stack.apply(Path(file.name))
         for direction, options in (("upload", ()), ("download", ("--reverse",))):
-            rounds = [
-                {
-                    name: throughput(name, arguments.seconds, *options)
-                    for name in ("ours", "peer")[:: (-1) ** number]
-                }
-                for number in range(arguments.rounds)
-            ]
-            ours, peer = (median(one[name] for one in rounds) for name in ("ours", "peer"))
+            sides = {
+                name: partial(throughput, name, arguments.seconds, *options) for name in ("ours", "peer")
+            }
+            rates = take_turns(sides, arguments.rounds)
+            ours, peer = median(rates["ours"]), median(rates["peer"])
             print(f"{direction:>8} {ours:9.0f} Mbit/s, Linux bridge {peer:9.0f} Mbit/s")
             figures |= {f"{direction}_mbit": round(ours), f"{direction}_mbit_linux_bridge": round(peer)}
             ratios[f"{direction}_vs_linux_bridge"] = round(
-                median(one["peer"] / one["ours"] for one in rounds), 2
+                median(map(truediv, rates["peer"], rates["ours"], strict=True)), 2
             )
         stack.cli("destroy", "bench", "--yes")
         run("sh", "-ec", WITHOUT_PEER)

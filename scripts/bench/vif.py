@@ -14,10 +14,10 @@ cpu_median_ms, cpu_p99_ms      The CPU time of the daemon and the databases, whi
 told_median_ms, told_p99_ms    The time from libvirt's event until the last flow. It is negative if the
                                daemon did not wait for the event.
 vswitchd_floor_ms, ..._p99_ms  `ovs-vsctl add-port` on the idle bridge, minus the same with --no-wait.
-vsctl_ms                       That whole command, which is the peer if OVN is not installed.
+vsctl_ms                       That whole command, which is the peer if there is no OVN.
 
-The figures that begin with ovn_ come from an equal host with OVN. There, libvirt plugs the TAP device with an
-iface-id, and the time ends when ovn-controller sets ovn-installed=true.
+The figures that begin with ovn_ come from an equal host with OVN, which takes turns with ours. There, libvirt
+plugs the TAP device with an iface-id, and the time ends when ovn-controller sets ovn-installed=true.
 
 The other ports are kept silent. Otherwise, all 500 would solicit routers together after 4, 8 and 16 seconds
 and so on, and flooding those packets would occupy ovs-vswitchd for seconds.
@@ -34,9 +34,11 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import NamedTuple
 
+from scripts.bench.helpers.turns import take_turns
 from scripts.bench.helpers.usage import cpu_seconds, processes_beside
 from scripts.bench.peers import ovn
 from tests.support.vms.domain import Nic
@@ -56,6 +58,9 @@ RUNDIR = Path("/run/vswitchctl/ovs")
 
 QUIET = 0.3
 """Seconds without another flow after which a port's flows are complete."""
+
+REST_SECONDS = 1.0
+"""The pause before a start, in which the previous turn ends and new witnesses connect."""
 
 
 class Lines:
@@ -119,33 +124,46 @@ def topology(others: int) -> str:
     )
 
 
-@dataclass
-class Taken:
-    """The milliseconds of each start until the port works, since its TAP, its row and libvirt's event.
+class Start(NamedTuple):
+    """The milliseconds until the port works, since its TAP, its row and libvirt's event.
 
     `numbering` is the wait for the port's number, and `cpu` is the CPU time of the controlling processes.
     """
 
-    from_tap: list[float] = field(default_factory=list)
-    from_row: list[float] = field(default_factory=list)
-    from_libvirt: list[float] = field(default_factory=list)
-    numbering: list[float] = field(default_factory=list)
-    cpu: list[float] = field(default_factory=list)
+    from_tap: float
+    from_row: float
+    from_libvirt: float
+    numbering: float
+    cpu: float
 
 
-def rounds(
-    host: Hypervisor, count: int, works: Callable[[Lines], float], ended: Callable[[], object]
-) -> Taken:
-    """Time the starts of a VM. `works` returns when its port worked, and `ended` waits for the cleanup."""
-    taps = Lines(host, "ip", "-o", "monitor", "link")
-    domains = Lines(host, "virsh", "-q", "-c", host.uri, "event", "--event", "lifecycle", "--loop")
+def starter(
+    cleanup: ExitStack, host: Hypervisor, works: Callable[[Lines], float], ended: Callable[[], object]
+) -> Callable[[], Start]:
+    """Return a function that times a VM's start.
+
+    `works` returns the time at which its port worked, and `ended` waits for the cleanup.
+    """
     columns = "name,ofport,external_ids"
-    monitor = ("ovsdb-client", "-f", "json", "monitor", f"unix:{RUNDIR}/db.sock", "Open_vSwitch", "Interface")
-    rows = Lines(host, *monitor, columns)
-    witnesses = (taps, domains, rows)
-    taken = Taken()
-    time.sleep(1)
-    for _ in range(count):
+    commands = (
+        ("ip", "-o", "monitor", "link"),
+        ("virsh", "-q", "-c", host.uri, "event", "--event", "lifecycle", "--loop"),
+        (
+            "ovsdb-client",
+            "-f",
+            "json",
+            "monitor",
+            f"unix:{RUNDIR}/db.sock",
+            "Open_vSwitch",
+            "Interface",
+            columns,
+        ),
+    )
+    witnesses = [cleanup.enter_context(closing(Lines(host, *command))) for command in commands]
+    taps, domains, rows = witnesses
+
+    def start() -> Start:
+        time.sleep(REST_SECONDS)
         for lines in witnesses:
             lines.clear()
         spent = control_cpu(host)
@@ -155,16 +173,18 @@ def rounds(
         inserted = rows.first(lambda line: '"insert"' in line and '"vnet' in line)
         numbered = rows.first(lambda line: NUMBERED.search(line) is not None)
         done = max(works(rows), numbered)
-        taken.cpu.append(control_cpu(host) - spent)
-        taken.from_tap.append((done - appeared) * 1000)
-        taken.from_row.append((done - inserted) * 1000)
-        taken.from_libvirt.append((done - told) * 1000)
-        taken.numbering.append((numbered - inserted) * 1000)
+        cpu = control_cpu(host) - spent
         host.virsh("destroy", "vm")
         ended()
-    for lines in witnesses:
-        lines.close()
-    return taken
+        return Start(
+            from_tap=(done - appeared) * 1000,
+            from_row=(done - inserted) * 1000,
+            from_libvirt=(done - told) * 1000,
+            numbering=(numbered - inserted) * 1000,
+            cpu=cpu,
+        )
+
+    return start
 
 
 def control_cpu(host: Hypervisor) -> float:
@@ -196,52 +216,47 @@ def p99(values: list[float]) -> float:
     return sorted(values)[min(len(values) - 1, int(len(values) * 0.99))]
 
 
-def ours(ports: int, count: int) -> tuple[Taken, tuple[list[float], float]]:
-    """Measure the starts with vswitchctl, and return them with the result of `floor`."""
-    with hypervisor() as host:
-        stack = host.stack
-        stack.cli("up")
-        host.define("vm", Nic(MAC))
-        file = host.directory / "topology.yaml"
-        file.write_text(topology(ports))
-        stack.call("apply", str(file), "--yes")  # On a busy machine, the command may time out.
-        until(lambda: stack.in_sync("bench"), "in sync")
-        silence(host)
-        base = floor(host, stack, max(5, count))
-        flows = Lines(
-            host, "ovs-ofctl", "--no-names", "monitor", f"unix:{RUNDIR}/br-a.mgmt", "watch:!initial"
-        )
-        taken = rounds(
-            *(host, count, lambda _: flows.last(lambda line: "event=ADDED" in line)),
-            lambda: flows.last(lambda line: "event=DELETED" in line),
-        )
-        flows.close()
-        stack.cli("destroy", "bench", "--yes")
-        stack.cli("down", "--purge")
-    return taken, base
+def start_ours(cleanup: ExitStack, host: Hypervisor, ports: int) -> Callable[[], Start]:
+    """Fill a host with vswitchctl, and return the result of `starter`."""
+    stack = host.stack
+    stack.cli("up")
+    host.define("vm", Nic(MAC))
+    file = host.directory / "topology.yaml"
+    file.write_text(topology(ports))
+    stack.call("apply", str(file), "--yes")  # On a busy machine, the command may time out.
+    until(lambda: stack.in_sync("bench"), "in sync")
+    silence(host)
+    monitor = ("ovs-ofctl", "--no-names", "monitor", f"unix:{RUNDIR}/br-a.mgmt", "watch:!initial")
+    flows = cleanup.enter_context(closing(Lines(host, *monitor)))
+    return starter(
+        cleanup,
+        host,
+        works=lambda _: flows.last(lambda line: "event=ADDED" in line),
+        ended=lambda: flows.last(lambda line: "event=DELETED" in line),
+    )
 
 
-def ovns(ports: int, count: int) -> Taken:
-    with hypervisor() as host:
-        site = ovn.Ovn(RUNDIR, host.prefix)
-        try:
-            site.start()
-            names = [f"other{number}" for number in range(ports)]
-            host.run("ip", "netns", "add", "others")
-            for name in names:
-                host.run("ip", "link", "add", name, "up", "type", "veth", "peer", name, "netns", "others")
-            silence(host)
-            host.run("ip", "-n", "others", "link", "set", "group", "default", "up")
-            host.define("vm", Nic(MAC, kind="bridge", source=ovn.BRIDGE, openvswitch=True))
-            guest = re.findall(r"interfaceid='(\S+)'", host.virsh("dumpxml", "vm"))[0]
-            site.networks(1, ports_of([*names, guest]))
-            site.plug(names)
-            return rounds(
-                *(host, count, lambda rows: rows.first(lambda line: INSTALLED.search(line) is not None)),
-                lambda: site.nbctl(("sync",)),
-            )
-        finally:
-            site.stop()
+def start_ovn(cleanup: ExitStack, host: Hypervisor, ports: int) -> Callable[[], Start]:
+    """Fill a host with OVN, and return the result of `starter`."""
+    site = ovn.Ovn(RUNDIR, host.prefix)
+    cleanup.callback(site.stop)
+    site.start()
+    names = [f"other{number}" for number in range(ports)]
+    host.run("ip", "netns", "add", "others")
+    for name in names:
+        host.run("ip", "link", "add", name, "up", "type", "veth", "peer", name, "netns", "others")
+    silence(host)
+    host.run("ip", "-n", "others", "link", "set", "group", "default", "up")
+    host.define("vm", Nic(MAC, kind="bridge", source=ovn.BRIDGE, openvswitch=True))
+    guest = re.findall(r"interfaceid='(\S+)'", host.virsh("dumpxml", "vm"))[0]
+    site.networks(1, ports_of([*names, guest]))
+    site.plug(names)
+    return starter(
+        cleanup,
+        host,
+        works=lambda rows: rows.first(lambda line: INSTALLED.search(line) is not None),
+        ended=lambda: site.nbctl(("sync",)),
+    )
 
 
 def ports_of(names: list[str]) -> Iterator[tuple[str, str, str]]:
@@ -251,16 +266,20 @@ def ports_of(names: list[str]) -> Iterator[tuple[str, str, str]]:
         yield name, mac, f"10.99.{number >> 8}.{number & 255}"
 
 
-def figures(taken: Taken) -> dict[str, float]:
-    return {
-        "median_ms": statistics.median(taken.from_tap),
-        "p99_ms": p99(taken.from_tap),
-        "numbering_median_ms": statistics.median(taken.numbering),
-        "row_median_ms": statistics.median(taken.from_row),
-        "row_p99_ms": p99(taken.from_row),
-        "cpu_median_ms": statistics.median(taken.cpu),
-        "cpu_p99_ms": p99(taken.cpu),
+def figures(starts: list[Start]) -> dict[str, float]:
+    series = {
+        "": [start.from_tap for start in starts],
+        "numbering_": [start.numbering for start in starts],
+        "rest_": [start.from_tap - start.numbering for start in starts],
+        "row_": [start.from_row for start in starts],
+        "cpu_": [start.cpu for start in starts],
+        "told_": [start.from_libvirt for start in starts],
     }
+    found = {}
+    for name, values in series.items():
+        found[f"{name}median_ms"] = statistics.median(values)
+        found[f"{name}p99_ms"] = p99(values)
+    return found
 
 
 def main() -> None:
@@ -268,22 +287,23 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=50)
     parser.add_argument("--ports", type=int, default=500, help="other ports on the host")
     arguments = parser.parse_args()
-    taken, (base, command) = ours(arguments.ports, arguments.rounds)
-    rest = [whole - part for whole, part in zip(taken.from_tap, taken.numbering, strict=True)]
-    found = figures(taken) | {
-        "rest_median_ms": statistics.median(rest),
-        "rest_p99_ms": p99(rest),
-        "told_median_ms": statistics.median(taken.from_libvirt),
-        "told_p99_ms": p99(taken.from_libvirt),
+    version = ovn.version()
+    with ExitStack() as cleanup:
+        host = cleanup.enter_context(hypervisor())
+        sides = {"ours": start_ours(cleanup, host, arguments.ports)}
+        if version:
+            sides["ovn"] = start_ovn(cleanup, cleanup.enter_context(hypervisor()), arguments.ports)
+        starts = take_turns(sides, arguments.rounds)
+        base, command = floor(host, host.stack, max(5, arguments.rounds))
+    found = figures(starts["ours"]) | {
         "vswitchd_floor_ms": statistics.median(base),
         "vswitchd_floor_p99_ms": p99(base),
         "vsctl_ms": statistics.median(base) + command,
     }
     print({name: round(value, 1) for name, value in found.items()}, flush=True)
     ratios = {"median_vs_vsctl": found["median_ms"] / found["vsctl_ms"]}
-    version = ovn.version()
     if version:
-        theirs = figures(ovns(arguments.ports, arguments.rounds))
+        theirs = figures(starts["ovn"])
         ratios |= {
             f"{name}_vs_ovn": found[f"{name}_ms"] / theirs[f"{name}_ms"] for name in ("median", "row_median")
         }

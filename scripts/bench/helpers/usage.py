@@ -45,3 +45,28 @@ def processes_beside(pid: int, names: Collection[str]) -> list[int]:
             if (process / "ns/pid").readlink() == inside and (process / "comm").read_text().strip() in names:
                 found.append(int(process.name))
     return found
+
+
+def parents() -> dict[int, int]:
+    """Return the parent of each process. See ppid in proc_pid_stat(5)."""
+    found = {}
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            found[int(process.name)] = int((process / "stat").read_text().rpartition(")")[2].split()[1])
+    return found
+
+
+def started_processes() -> set[int]:
+    """Return the children of this process, and the daemons that have left it for the namespace's init."""
+    own = os.getpid()
+    return {pid for pid, parent in parents().items() if parent in (1, own) and pid != own}
+
+
+def with_descendants(roots: Collection[int]) -> set[int]:
+    parent_of = parents()
+    family: set[int] = set()
+    generation = set(roots)
+    while generation:
+        family |= generation
+        generation = {pid for pid, parent in parent_of.items() if parent in generation}
+    return family

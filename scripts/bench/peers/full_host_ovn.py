@@ -1,4 +1,4 @@
-"""Run the network of `full_host.yaml` in OVN, on a lab host on which vswitchctl has stopped.
+"""Run the network of `full_host.yaml` in OVN, on a private hypervisor.
 
 libvirt itself adds each TAP device to OVN's bridge, and copies the `interfaceid` of the NIC's <virtualport>
 to `external_ids:iface-id`, which names the logical port. The commands are described in ovn-nbctl(8).
@@ -7,6 +7,7 @@ to `external_ids:iface-id`, which names the logical port. The commands are descr
 import json
 import os
 import subprocess
+import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from ipaddress import IPv4Network
@@ -16,7 +17,7 @@ from scripts.bench.helpers.full_host_domains import Domains, Vm
 from scripts.bench.helpers.full_host_pings import PROBE
 from scripts.bench.helpers.usage import processes_beside
 from scripts.bench.peers.ovn import BRIDGE, Ovn
-from vswitchctl.lab.machine import Machine
+from tests.support.vms.hypervisor import Hypervisor
 
 SUBNET = IPv4Network("10.9.0.0/22")
 GATEWAY = SUBNET[1]
@@ -28,17 +29,19 @@ PROBE_MAC = "02:00:00:00:00:02"
 class OvnHost:
     """OVN with its databases on one host. Closing `stack` stops it."""
 
-    def __init__(self, stack: ExitStack, directory: Path, machine: Machine) -> None:
-        self.machine = machine
-        self.domains = Domains(machine)
+    def __init__(self, stack: ExitStack, host: Hypervisor) -> None:
+        self.machine = host.machine
+        self.domains = Domains(host.machine)
         self.probe = Path(f"/run/netns/{PROBE}")
-        self._ovn = Ovn(directory, ("nsenter", f"--net=/proc/{machine.pid}/ns/net"))
+        directory = host.directory / "ovn"
+        self._ovn = Ovn(directory, ("nsenter", f"--net=/proc/{host.machine.pid}/ns/net"))
         stack.callback(self._ovn.stop)
         self._ovn.start()
         # libvirt runs ovs-vsctl, which looks for the database in this directory.
-        default_directory = machine.path("/run/openvswitch")
+        default_directory = host.machine.path("/run/openvswitch")
         default_directory.unlink()
         default_directory.symlink_to(directory)
+        self._writing = threading.Lock()
         self._dhcp = self._add_network()
         self._add_probe(stack)
 
@@ -93,12 +96,13 @@ class OvnHost:
         self.domains.define(vm, "bridge", BRIDGE, port)
         addresses = json.dumps(f"{vm.mac} {_address(vm)}")
         columns = (f"addresses={addresses}", f"port_security={addresses}", f"dhcpv4_options={self._dhcp}")
-        self._ovn.nbctl(
-            ("--id=@port", "create", "Logical_Switch_Port", f'name="{vm.uuid}"', *columns),
-            ("add", "Logical_Switch", "pool", "ports", "@port"),
-            ("add", "Port_Group", "guest", "ports", "@port"),
-            wait=False,
-        )
+        with self._writing:  # ovn-nbctl 26.03 aborts if several calls add a port at once.
+            self._ovn.nbctl(
+                ("--id=@port", "create", "Logical_Switch_Port", f'name="{vm.uuid}"', *columns),
+                ("add", "Logical_Switch", "pool", "ports", "@port"),
+                ("add", "Port_Group", "guest", "ports", "@port"),
+                wait=False,
+            )
 
     def undefine(self, vm: Vm) -> None:
         self.domains.undefine(vm)

@@ -1,7 +1,7 @@
 """Runs OVN on one host, so that the benchmarks can compare with it if it is installed.
 
 A private Open vSwitch, both databases, ovn-northd and ovn-controller start as with ovn-ctl(8), but in one
-directory. They come from Debian's packages ovn-central and ovn-host, whose own services must not run.
+directory. They are taken from the PATH, where the launcher's option --with-ovn puts the newest ones.
 """
 
 import json
@@ -10,7 +10,6 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast
@@ -38,13 +37,16 @@ PER_CALL = 500
 
 
 def version() -> str:
-    """Return the version of OVN. If it is not installed, say so on standard error and return ''."""
+    """Print the version of OVN on standard error and return it, or return '' if there is no OVN."""
     if any(shutil.which(program) is None for program in PROGRAMS):
-        print("OVN is not installed, so it is not compared: ovn-central, ovn-host", file=sys.stderr)
+        print(
+            "OVN is not compared; to download it, put --with-ovn after the benchmark's name", file=sys.stderr
+        )
         return ""
     said = subprocess.run(["ovn-controller", "--version"], capture_output=True, text=True, check=True).stdout
-    found = re.search(r"\d+\.\d+\S*", said)
-    return found[0] if found else "unknown"
+    number = said.splitlines()[0].split()[-1]
+    print(f"comparing with OVN {number}", file=sys.stderr, flush=True)
+    return number
 
 
 class Ovn:
@@ -61,7 +63,6 @@ class Ovn:
         self._dummy = dummy
         places = [f"{whose}_{what}" for whose in ("OVS", "OVN") for what in ("RUNDIR", "DBDIR", "LOGDIR")]
         self.environment = os.environ | dict.fromkeys(places, str(directory))
-        self._tls_options: Sequence[str] = ()
         self._daemons: list[subprocess.Popen[bytes]] = []
 
     def run(self, *argv: str, check: bool = True) -> str:
@@ -74,7 +75,7 @@ class Ovn:
             check=False,
         )
         if done.returncode and check:
-            sys.exit(f"bench/ovn: {' '.join(argv)[:200]}: {done.stderr}")
+            sys.exit(f"bench/ovn: {' '.join(argv)[:200]}: exit code {done.returncode}: {done.stderr}")
         return done.stdout
 
     def vsctl(self, *commands: Sequence[str]) -> str:
@@ -120,7 +121,6 @@ class Ovn:
 
         With `southbound`, ovn-controller uses these addresses instead of the Unix socket.
         """
-        self._tls_options = tls_options
         self.environment["OVN_NB_DB"] = f"unix:{central.directory}/{SOCKETS['nb']}"
         self._start_database("conf")
         self.run("ovs-vsctl", "--no-wait", "--retry", "init")
@@ -139,20 +139,9 @@ class Ovn:
             ("add-br", BRIDGE),
             ("set", "Bridge", BRIDGE, "fail_mode=secure", f"datapath_type={datapath}"),
         )
-        self._start_controller()
-
-    def _start_controller(self) -> None:
-        """Start ovn-controller, and wait until it has installed all flows."""
-        # Version 23.03 sometimes crashes when it first connects to a switch, and ovn-ctl also restarts it.
-        self.start_daemon("ovn-controller", "--monitor", "--pidfile", *self._tls_options)
+        # As with ovn-ctl, a monitor restarts the controller if it crashes.
+        self.start_daemon("ovn-controller", "--monitor", "--pidfile", *tls_options)
         self.run("ovn-nbctl", "--no-leader-only", "--wait=hv", "sync")
-
-    def restart(self) -> float:
-        """Restart ovn-controller with the flows in place, and return the seconds until it is in sync."""
-        self._stop_controller()
-        began = time.perf_counter()
-        self._start_controller()
-        return time.perf_counter() - began
 
     def _stop_controller(self) -> None:
         self.run("ovn-appctl", "-t", "ovn-controller", "exit", "--restart", check=False)

@@ -30,9 +30,6 @@ RACK = "rack"
 BFD_INTERVAL_MS = 233
 """Three missed packets take 700 ms, the longest time in which vswitchctl's heartbeats reveal a failure."""
 
-DEFAULT_BFD_INTERVAL_MS = 1000
-"""With this default of `min_rx` in ovs-vswitchd.conf.db(5), OVN needs up to three seconds."""
-
 
 class OvnSite:
     """A running OVN site. Closing `stack` stops its processes and deletes its namespaces.
@@ -56,7 +53,7 @@ class OvnSite:
             # The Unix socket of ovn-nbctl's daemon needs no namespace, so its clients save `nsenter`.
             self._central = Ovn(self._cluster.first.directory)
             stack.callback(self._central.stop)
-            self._central.keep_nbctl_connected()
+        self._central.keep_nbctl_connected()
         self._hosts = {number: self._start_host(directory, number) for number in range(1, hosts + 1)}
         self._central.nbctl(*_switch("wan", site.WAN_VLAN), *_routers(hosts), wait=False)
         self._dhcp = {name: self._add_network(name) for name in site.NETWORKS}
@@ -65,9 +62,9 @@ class OvnSite:
             self._central.nbctl(*chain(*ports[start : start + MAX_PORTS_PER_CALL]), wait=False)
         for number in self._hosts:
             self.add_namespace(site.probe(number))
-        self.set_bfd_interval(BFD_INTERVAL_MS)
+        self._set_bfd_interval(BFD_INTERVAL_MS)
 
-    def set_bfd_interval(self, milliseconds: int) -> None:
+    def _set_bfd_interval(self, milliseconds: int) -> None:
         """Set the interval of BFD, and wait until each gateway host has a session with the first host."""
         self._central.nbctl(("set", "NB_Global", ".", f"options:bfd-min-rx={milliseconds}"))
         for number in range(2, min(len(self._hosts), MAX_GATEWAY_HOSTS) + 1):

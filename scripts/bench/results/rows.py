@@ -32,7 +32,6 @@ ARGUMENTS: Mapping[str, tuple[str, ...]] = {
     "compile": ("--rounds", "3"),
     "acl": ("--ports", "1000", "10000", "--applies", "7"),
     "resync": ("--rounds", "3"),
-    "vif": ("--rounds", "20"),
     "api": (),
     "migration": ("--rounds", "5"),
     "conntrack": ("--counts", "10000"),
@@ -76,11 +75,6 @@ def _restart(figures: Figures) -> str:
     return f"{elapsed}, with {lost} of {figures['resync.probes']:,} packets lost{comparison}"
 
 
-def _ovn_restart(figures: Figures) -> str:
-    elapsed = duration("acl.ovn_restart_s_1000", 1000)(figures)
-    return EMPTY if elapsed == EMPTY else f"OVN with {figures['acl.ovn_flows_1000']:,.0f} flows: {elapsed}"
-
-
 def _namespaces(work: str, command: str, floor: str) -> Row:
     result = f"topology.{command}_seconds"
     shell = f"topology.shell_{command}_seconds"
@@ -90,26 +84,6 @@ def _namespaces(work: str, command: str, floor: str) -> Row:
         duration_with_ratio(result, shell, 1000),
         duration(shell, 1000, "`ip -batch` and `ovs-vsctl`: {}"),
         duration(f"topology.{command}_floor_seconds", 1000, floor),
-    )
-
-
-def _change_in_file(ports: int) -> Row:
-    return Row(
-        f"Change one ACL rule in the file and run `apply`, with {ports:,} ports",
-        "acl",
-        duration(f"acl.file_ms_{ports}"),
-        duration(f"acl.ovn_change_ms_{ports}", 1, "OVN with `ovn-nbctl`: {}"),
-        duration(f"acl.command_ms_{ports}", 1, "Python startup: {}"),
-    )
-
-
-def _change_through_api(ports: int) -> Row:
-    return Row(
-        f"Change one ACL rule through the REST API, with {ports:,} ports",
-        "acl",
-        duration(f"acl.change_ms_{ports}"),
-        duration(f"acl.ovn_change_ms_{ports}", 1, "OVN with `ovn-nbctl`: {}"),
-        duration(f"acl.change_floor_ms_{ports}", 1, "One request and servers: {}"),
     )
 
 
@@ -144,23 +118,26 @@ ROWS = (
         empty,
         duration("acl.first_servers_s_10000", 1000, "Servers: {}"),
     ),
-    _change_in_file(1000),
-    _change_in_file(10_000),
-    _change_through_api(1000),
-    _change_through_api(10_000),
+    Row(
+        "Change one ACL rule in the file and run `apply`, with 10,000 ports",
+        "acl",
+        duration("acl.file_ms_10000"),
+        empty,
+        duration("acl.command_ms_10000", 1, "Python startup: {}"),
+    ),
+    Row(
+        "Change one ACL rule through the REST API, with 10,000 ports",
+        "acl",
+        duration("acl.change_ms_10000"),
+        empty,
+        duration("acl.change_floor_ms_10000", 1, "One request and servers: {}"),
+    ),
     Row(
         "Restart the daemon while the switch has 100,000 flows",
         "resync",
         _restart,
-        _ovn_restart,
+        empty,
         duration("resync.imports_cpu_s", 1000, "Python startup: {}"),
-    ),
-    Row(
-        "Connect a starting VM to a switch that has 500 other ports",
-        "vif",
-        duration("vif.median_ms"),
-        duration("vif.ovn_median_ms", 1, "OVN: {}"),
-        duration("vif.vswitchd_floor_ms", 1, "Adding the port only: {}"),
     ),
     Row(
         "Reply to a small API request during an apply (99th percentile)",

@@ -1,5 +1,7 @@
 """The page with the benchmarks' figures has the rows that `scripts/bench/run all` prints."""
 
+import re
+
 import pytest
 
 from scripts.bench.all import END, HEAD, kept, line, written
@@ -28,9 +30,9 @@ def test_a_row_shows_the_result_the_peer_and_the_floor() -> None:
     )
 
 
-def test_a_peer_that_is_not_installed_is_shown_as_a_dash() -> None:
-    (row,) = (row for row in ROWS if row.bench == "vif")
-    assert " | 138 ms | – | " in line(row, {"vif.median_ms": 138, "vif.vswitchd_floor_ms": 77})
+def test_a_figure_that_was_not_measured_is_shown_as_a_dash() -> None:
+    (row,) = (row for row in ROWS if row.work.startswith("Install 100,000 flows"))
+    assert " | 138 ms | – | " in line(row, {"flows.program_s": 0.138, "flows.program_switch_s": 0.077})
 
 
 def test_every_row_has_a_benchmark_that_runs() -> None:
@@ -49,3 +51,13 @@ def test_another_table_takes_the_place_of_the_last_one() -> None:
 def test_a_page_without_a_place_for_the_table_is_refused() -> None:
     with pytest.raises(SystemExit, match="no place for the table"):
         written("# Another page\n", HEAD)
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/reference/performance.md"])
+def test_each_table_that_compares_with_ovn_names_the_same_version(page: str) -> None:
+    (version,) = set(re.findall(r"OVN \d+\.\d+", PAGE))
+    tables = re.findall(r"(?:^\|.*\n)+", (ROOT / page).read_text(), re.MULTILINE)
+    comparisons = [table for table in tables if "OVN" in table]
+    assert comparisons
+    for table in comparisons:
+        assert set(re.findall(r"OVN \d+\.\d+", table)) == {version}, table
