@@ -1,11 +1,14 @@
 """Add up the differences between readings, so that no total falls when a port or a flow is deleted.
 
-The package's docstring explains when the counters are read.
+    counter of a port, flow or meter --(increase since its last reading)--> the `Total` of each series
+
+A `Source` says to which interface a counter belongs. Its *final count* is the reading that a driver has taken
+just before the counter vanished. The package's docstring explains when the counters are read.
 """
 
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from operator import attrgetter
@@ -22,6 +25,7 @@ from vswitchctl.errors import RetryableError
 from vswitchctl.feature import load_hooks
 from vswitchctl.model.state.counters import BridgeCounts, CounterKey, PortCounts
 from vswitchctl.model.state.intent import Intent
+from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
@@ -105,13 +109,7 @@ class Sums(Watcher):
             self._sources |= current
             self._take_final_counts()
             counts = {name: new for name, new in counts.items() if self._is_latest((name, 0), new.moment)}
-            for bridge, reading in counts.items():
-                for number, values in reading.rules.items():
-                    self._take((bridge, number), values, reading.moment)
-            for port, number in ofports.items():
-                if port.bridge in counts and number in counts[port.bridge].ports:
-                    reading = counts[port.bridge]
-                    self._take(port.name, reading.ports[number], reading.moment)
+            self._take_readings(counts, ofports)
             self._add_features(done, counts)
             self._sources = dict(current)
             self._save()
@@ -127,6 +125,15 @@ class Sums(Watcher):
         # If a metric lacks the label `tenant_id`, it shows only the newer of two tenants with one name.
         length = len(family.labels)
         return {(*one.labels, one.started, one.tenant_id)[:length]: one.value for one in totals}.items()
+
+    def _take_readings(self, counts: Counts, ofports: Mapping[PortKey, int]) -> None:
+        for bridge, reading in counts.items():
+            for number, values in reading.rules.items():
+                self._take((bridge, number), values, reading.moment)
+        for port, number in ofports.items():
+            if port.bridge in counts and number in counts[port.bridge].ports:
+                reading = counts[port.bridge]
+                self._take(port.name, reading.ports[number], reading.moment)
 
     def _take_final_counts(self) -> None:
         finals = []
@@ -147,30 +154,44 @@ class Sums(Watcher):
         """Add the increase of an interface's counter to its totals."""
         if key not in self._sources or not self._is_latest(key, moment):
             return
-        kind, direction, labels, owner = self._sources[key]
-        readings = self._ledger.readings
-        increase = counter_increase(readings.get(str(key)), values)
-        if kind == "port" and not any(values[:4]):  # The device may be gone.
-            increase = ()
+        source = self._sources[key]
+        if source.kind == "port":
+            self._add_port(source, PortCounts(*self._advance_port(key, values)))
+        elif source.kind == "outside":
+            _, octets = self._advance(key, values)
+            self._grow(source.tenant_id, families.OUTSIDE_BYTES, (*source.labels, source.direction), octets)
         else:
-            readings[str(key)] = values
-        if kind == "port":
-            traffic = PortCounts(*increase)
-            self._grow(owner, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
-            self._grow(owner, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
-            for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):
-                self._grow(owner, family, labels[:2], value)
-            drops = traffic.rx_dropped + traffic.tx_dropped
-        else:
-            drops, octets = increase
-            series = *labels, direction
-            if kind == "outside":
-                self._grow(owner, families.OUTSIDE_BYTES, series, octets)
-                return
-            self._grow(owner, families.LIMIT_PACKETS, series, drops)
-            self._grow(owner, families.LIMIT_BYTES, series, octets)
-        if labels[1]:  # An uplink has no tenant.
-            self._grow(owner, families.TENANT_DROPS, (*labels[:2], kind), drops)
+            self._add_limit(source, *self._advance(key, values))
+
+    def _advance(self, key: CounterKey, values: tuple[int, ...]) -> tuple[int, ...]:
+        """Store a counter's reading, and return its increase since the last one."""
+        increase = counter_increase(self._ledger.readings.get(str(key)), values)
+        self._ledger.readings[str(key)] = values
+        return increase
+
+    def _advance_port(self, key: CounterKey, values: tuple[int, ...]) -> tuple[int, ...]:
+        """Ignore a reading without any packets or bytes, because the port's device may be gone."""
+        return self._advance(key, values) if any(values[:4]) else ()
+
+    def _add_port(self, source: Source, traffic: PortCounts) -> None:
+        _, _, labels, tenant_id = source
+        # What the switch receives on a port is what the interface has sent.
+        self._grow(tenant_id, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
+        self._grow(tenant_id, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
+        for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):
+            self._grow(tenant_id, family, labels[:2], value)
+        self._add_tenant_drops(source, traffic.rx_dropped + traffic.tx_dropped)
+
+    def _add_limit(self, source: Source, dropped_packets: int, dropped_bytes: int) -> None:
+        series = *source.labels, source.direction
+        self._grow(source.tenant_id, families.LIMIT_PACKETS, series, dropped_packets)
+        self._grow(source.tenant_id, families.LIMIT_BYTES, series, dropped_bytes)
+        self._add_tenant_drops(source, dropped_packets)
+
+    def _add_tenant_drops(self, source: Source, drops: int) -> None:
+        topology, tenant = source.labels[:2]
+        if tenant:  # An uplink has no tenant.
+            self._grow(source.tenant_id, families.TENANT_DROPS, (topology, tenant, source.kind), drops)
 
     def _add_features(self, done: Pass, counts: Counts) -> None:
         earlier = self._ledger.bridges

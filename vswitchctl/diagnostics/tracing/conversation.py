@@ -1,7 +1,18 @@
 """Send the packets of one connection in their order: resolution, the request, resolution again, the reply.
 
-Both `trace` and `verify` use this module. Its methods yield the commands for the switches, so that `verify`
-can run many conversations at once.
+    client --- ARP or ND for its next hop -->            `resolve`
+    client --- request ---------------------> server     `send`
+           <-- ARP or ND for its next hop --- server     `reply_from`, which resolves and then replies
+    client <-- reply ------------------------ server
+
+The neighbouring modules define these terms:
+- A `Sender` is one end of the connection, with the port at which its packets enter (`entry.py`).
+- A `Sending` is a packet with that port and with its *goal*, which is where it must arrive. A `Leg` is a
+  `Sending` with its outcome, and its `frame` has the headers after routing and NAT (`legs.py`).
+- The `Carrier` follows one `Sending` through the switches.
+
+Both `trace` and `verify` use this module. Its methods are generators, which yield each `Command` for a switch
+and receive the switch's output, so that `verify` can run many conversations at once.
 """
 
 from collections.abc import Generator

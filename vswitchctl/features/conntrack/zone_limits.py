@@ -1,4 +1,13 @@
-"""Limit conntrack entries, so that no tenant can fill the shared table."""
+"""Limit conntrack entries, so that no tenant can fill the shared table.
+
+All bridges of a datapath share one connection table, in which each interface with ACLs and each NAT router
+has a *zone*. `quotas.py` calculates the limit of each zone, and `table_sharing.py` has a *sharing* for each
+datapath, which decides when those limits are in force.
+
+This module only connects the sharings to the runner of the host settings (`reconcile/host_setting.py`). The
+setting has one *item* for each datapath and topology. Its value is the topology's `ZoneClaims`, which say
+which interface or router holds each zone, so the runner calls `apply` whenever a zone comes or goes.
+"""
 
 import logging
 import math
