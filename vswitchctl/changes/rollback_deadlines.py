@@ -1,4 +1,13 @@
-"""Measure the time until an automatic rollback, whatever happens to the clocks of the hosts."""
+"""Measure the time until an automatic rollback, whatever happens to the clocks of the hosts.
+
+The deadline in the table `Confirmation` is a date, which serves for display. A row of `Cluster_Record` adds
+the number of seconds, and the deadline on the boot clock of the host that took the change. Every other host
+counts those seconds on its own boot clock, and keeps the result in its run directory for the next daemon.
+
+A daemon cannot know the age of a change that it finds when it first loads the database, as after a power cut.
+It then goes by the date, but never grants more than those seconds. A change without that row, as from a
+backup, is timed by the date too.
+"""
 
 import time
 from collections.abc import Collection

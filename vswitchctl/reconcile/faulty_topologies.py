@@ -4,6 +4,9 @@ Falling back to the last successful compilation would be unsafe, because its TAP
 other VMs. That result is also lost when the daemon restarts.
 
 Such a topology and its resources are called "held".
+
+The observed devices of a held topology count as the desired ones, the underlay keeps what its tunnels need,
+and no other interface gets a conntrack zone that its flows still use.
 """
 
 from collections import ChainMap

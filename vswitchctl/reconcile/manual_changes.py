@@ -2,6 +2,13 @@
 
 A resource was changed by hand if it differs from its desired state, although that state is the one which the
 daemon has installed. Every other difference is still corrected, so a failed link is still routed around.
+
+The omitted changes appear in `Outcome.manual_changes`, from which `status` and `trace` read them. A new
+generation or a repeated `apply` makes the next pass repair the whole topology.
+
+Flows, meters and groups are remembered for each OpenFlow session, so a restart of Open vSwitch does not look
+like a manual deletion. Host settings, services and the daemon's own OpenFlow versions are repaired as
+everywhere.
 """
 
 import threading

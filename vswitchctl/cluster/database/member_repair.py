@@ -1,4 +1,8 @@
-"""Repair this host's database member after a full disk, as soon as the disk has room again."""
+"""Repair this host's database member after a full disk, as soon as the disk has room again.
+
+If the member has a gap in its Raft log, or could not store its vote, the daemon compacts the log or restarts
+the server. A member with both faults must join again.
+"""
 
 import logging
 import shutil

@@ -1,7 +1,16 @@
 """Decide which ownership tags count inside a named namespace, whose programs can write any alias.
 
-A tag counts if the root namespace confirms it. In a namespace that vswitchctl has created, it also counts if
-it can concern only that namespace.
+A namespace belongs to vswitchctl only if the file on which it is mounted says so. That file also identifies
+the namespace and the daemon, and the daemon reads it through a private bind mount from `open_tree(2)`. A
+second name of the same namespace has an empty file, and is foreign. The alias of the loopback device repeats
+the owner for people and for earlier releases, but decides nothing.
+
+The alias of a device in a namespace counts if its veth peer in the host's namespace has the same one. In a
+namespace that vswitchctl has created, it also counts if it names that namespace's own node, or one of its
+links whose outer end has lost its mark. Any other alias is ignored. In an external namespace, a route is ours
+only if it has our protocol number and uses our interface.
+
+After a restart, the daemon finds an external namespace by the marked peers in the host's namespace.
 """
 
 from collections.abc import Iterable
