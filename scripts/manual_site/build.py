@@ -1,6 +1,6 @@
 """Build the manual as a site with MkDocs, unless the site is up to date. scripts/build-manual runs this.
 
-MkDocs builds the manual with the plugin and the theme in `scripts/manual_site/`. It is locked in
+The plugin and the theme are in this folder. MkDocs is locked in
 `requirements/build.txt` and is not installed on hosts. Version 2 drops the plugins and themes of version 1,
 so ProperDocs, which continues version 1, is the way forward if a fix is needed. The theme is our own, because
 the ready-made ones need inline scripts, other hosts or a web server for their search.

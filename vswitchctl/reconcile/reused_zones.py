@@ -10,7 +10,8 @@ reassigned in three steps:
 A router whose subnet passes to another network loses only the connections of that subnet in step 2. A router
 that is only renamed keeps its zone without these steps.
 
-If a pass is interrupted, the new holder stays blocked, and the next pass repeats the steps.
+If a pass is interrupted, the new holder stays blocked and its topology fails, and the next pass repeats the
+steps.
 
 A zone is flushed only for a new holder, so neither a restart of the daemon nor deleted flows end a
 connection.

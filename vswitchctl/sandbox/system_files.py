@@ -1,6 +1,7 @@
 """Give a sandbox its own copies of the directories to which handouts and their servers write as root.
 
-An overlay would not do, because it refuses to change a file whose owner the user namespace does not know.
+It gets the readable part of /etc in a tmpfs, and empty directories for logs and leases. An overlay would not
+do, because it refuses to change a file whose owner the user namespace does not know.
 """
 
 import os

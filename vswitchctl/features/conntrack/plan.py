@@ -1,7 +1,8 @@
 """List the open connections that a change would cut, and report the cases that cannot be predicted.
 
 A host reads its conntrack entries only if the change can cut a connection. It examines at most 50,000
-entries, and lists at most 2,000 connections.
+entries, and lists at most 2,000 connections. For ACLs and NAT, it asks the code that ends connections after a
+change, and for lost paths and routes, it asks the model in `reachability/`.
 
 If a new route diverts only traffic that NAT tracks, the plan lists just the connections with its destination.
 
