@@ -148,6 +148,9 @@ def test_a_purge_keeps_the_data_that_it_cannot_archive(hosts: Hosts) -> None:
     host.run(f"grep -q shop1 {STATE}/intent.db; test -e {SETTINGS}")
     assert host.run("ls /var/backups; ip netns list") == ""
 
+    install(host)
+    host.run("test -x /etc/libvirt/hooks/qemu.d/vswitchctl; vswitchctl show topologies | grep named")
+
 
 @pytest.mark.parametrize("dependency", ["openvswitch-common", "libvirt0"])
 def test_a_purge_succeeds_after_a_dependency_was_removed(hosts: Hosts, dependency: str) -> None:
