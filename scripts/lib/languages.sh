@@ -33,7 +33,7 @@ print(os.path.realpath(sys.executable))'
         ask_root_or_caller "python$version" -Ic "$question" "$version" ||
         fail "vswitchctl needs Python $version with its headers and the module venv, but PATH has no such python$version." \
             "Install it, for example with 'pyenv install $version' or 'uv python install $version', and add it to PATH." \
-            "If you have it already, run: sudo env PATH=\"\$PATH\" $0"
+            "If you have it already, start the command with: sudo env PATH=\"\$PATH\""
 }
 
 # Put Node.js and its npm at the front of PATH, or return 1 if there is none.
@@ -50,7 +50,7 @@ require_node() {
     local version
     version=$(<.node-version)
     use_node || fail "building the web UI needs Node.js $version or later, which is not in PATH." \
-        "Install it, for example with 'nvm install $version'. If you have it already, run: sudo env PATH=\"\$PATH\" $0"
+        "Install it, for example with 'nvm install $version'. If you have it already, start the command with: sudo env PATH=\"\$PATH\""
 }
 
 require_micromamba() {
