@@ -17,7 +17,7 @@ MAY_BE_LOST = {
     "SQLite syncs the file": "intent/copies/saved_rows.py",
     "The files are logs, or in a run directory": """
         api/server.py app_runner/listener.py http_server/unix_socket.py daemon/cleanup.py daemon/launch.py
-        drivers/boot_records.py drivers/dnsmasq/* features/controllers/* lab/* sandbox/*
+        drivers/boot_records.py drivers/dnsmasq/* features/controllers/* lab/* sandbox/* runtime/sandbox.py
         drivers/processes/*_process.py drivers/processes/ovs_daemon.py drivers/processes/report_filter.py""",
     "The files belong to the kernel": """
         drivers/netlink/* drivers/through_host/sysctls.py runtime/process_name.py""",
