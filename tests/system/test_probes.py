@@ -241,6 +241,7 @@ def test_a_probe_leads_to_no_suggested_rule(site):
         ("web db --tcp 80 --source-port 40000", "new connection"),
         ("web db --tcp 80 --established", "new connection"),
         ("web db --packet udp,udp_dst=53", "only IP addresses"),
+        ("web outside --tcp 443", "a probe needs a real destination"),
         ("outside db --tcp 80", "would go to another machine"),
         ("203.0.113.5 198.51.100.10 --tcp 8080", "would go to another machine"),
         ("web --live", "cannot combine --live"),

@@ -21,6 +21,7 @@ from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import AUDIT_KEY
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.endpoint_routes import find_route
+from vswitchctl.topology.queries.through_host import INTERNET
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 
 PATIENCE: Final = scaled(1.1)
@@ -69,7 +70,7 @@ def check_request(request: TraceRequest) -> None:
 
 
 def find_obstacle(traced: Traced) -> str:
-    """Return why a packet must not be sent, or ''. Raise UserError unless an endpoint sends it."""
+    """Return why a packet must not be sent, or ''. Raise UserError if one of its ends is unfit."""
     transcript = traced.transcript
     if not transcript.source.is_endpoint:
         raise UserError(
@@ -78,6 +79,7 @@ def find_obstacle(traced: Traced) -> str:
         )
     if transcript.loss is not None and transcript.loss.verdict != "unknown":
         return IS_LOST
+    _refuse_stand_in(traced)
     if any(leg.walk.controlled for leg in transcript.legs):
         return "it would cross a bridge of your own controller"
     first = next(iter(transcript.requests), None)
@@ -91,6 +93,17 @@ def find_obstacle(traced: Traced) -> str:
     if is_recorded or (transcript.loss is not None and has_audit):  # An unknown path may lead anywhere.
         return "audit mode could record it, and 'acl suggest' would then propose to allow it"
     return ""
+
+
+def _refuse_stand_in(traced: Traced) -> None:
+    """Refuse the address that a trace takes for 'outside', which the user has not chosen."""
+    for leg in traced.transcript.requests:
+        address = address_of(leg.sent.packet.addresses[1])
+        if address in INTERNET.values():
+            raise UserError(
+                f"a probe needs a real destination, but 'outside' and {address} only stand for the internet",
+                "give the address or the name of a machine that should answer, or leave out --send",
+            )
 
 
 def _find_claimed_address(request: TraceRequest, first: Leg) -> str:
