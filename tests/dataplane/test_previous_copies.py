@@ -86,7 +86,7 @@ def test_a_new_site_that_has_had_more_writes_gets_the_upgrade_keys_and_all_token
     with cluster_hosts.hosts(1) as (fresh,):
         fresh.embedded.up_intent()
         add_tokens(fresh, 10)
-        restore = Restore(fresh.settings, tmp_path / "backup.db")
+        restore = Restore(fresh.settings, tmp_path / "backup.db", with_tokens=True)
         _, planned = restore.read_topologies()
         assert_has_upgrade_keys(planned.decode("site"))
         restore.run()

@@ -82,8 +82,8 @@ class Site:
         self.server.upkeep.backup(file)
         return file
 
-    def restore(self, file):
-        return Restore(self.server.settings, file).run()[1]
+    def restore(self, file, **options):
+        return Restore(self.server.settings, file, **options).run()[1]
 
 
 @pytest.fixture
@@ -295,10 +295,22 @@ def test_a_revoked_token_stays_revoked_and_undoing_the_restore_loses_no_other(ol
     assert token_names(old) == ["monitoring"]
 
 
+def test_a_new_site_revives_no_token_unless_it_is_asked_to(old, fresh, file):
+    add_tokens(old, "leaver", "monitoring")
+    old.backup(file)
+    revoke(old, "leaver")
+    for _ in range(2):
+        result = fresh.restore(file)
+        assert (result.tokens, result.left_out_tokens) == ([], ["leaver", "monitoring"])
+        assert token_names(fresh) == []
+    assert fresh.restore(file, with_tokens=True).left_out_tokens == []
+    assert token_names(fresh) == ["leaver", "monitoring"]
+
+
 def test_a_new_site_gets_the_tokens_and_remembers_its_own_revocations(old, fresh, file):
     add_tokens(old, "a", "b", "c", "leaver")
     fresh.apply()
-    fresh.restore(old.backup(file))
+    fresh.restore(old.backup(file), with_tokens=True)
     assert token_names(fresh) == ["a", "b", "c", "leaver"]
     revoke(fresh, "leaver")
     fresh.restore(file)
@@ -308,7 +320,7 @@ def test_a_new_site_gets_the_tokens_and_remembers_its_own_revocations(old, fresh
 def test_a_new_site_with_more_writes_than_the_lost_one_gets_the_tokens(old, fresh, file):
     add_tokens(old, "monitoring")
     add_tokens(fresh, *"abcdefgh")
-    assert fresh.restore(old.backup(file)).revoked_tokens == []
+    assert fresh.restore(old.backup(file), with_tokens=True).revoked_tokens == []
     assert token_names(fresh) == ["monitoring"]
 
 
@@ -317,7 +329,7 @@ def test_a_new_site_learns_the_revocations_of_the_lost_one_from_its_backup(old, 
     old.backup(file)
     revoke(old, "leaver")
     fresh.restore(old.backup(tmp_path / "later.db"))
-    assert fresh.restore(file).revoked_tokens == ["leaver"]
+    assert fresh.restore(file, with_tokens=True).revoked_tokens == ["leaver"]
     assert token_names(fresh) == ["monitoring"]
 
 
@@ -333,13 +345,14 @@ def test_a_database_that_has_lost_its_end_knows_only_its_own_revocations(old, fi
     old.server.embedded.up_intent()
     revoke(old, "leaver")
     add_tokens(old, *map(str, range(later_writes)))
-    assert old.restore(file).revoked_tokens == ["leaver"]
+    assert old.restore(file).left_out_tokens == ["a", "b", "c"]
+    assert old.restore(file, with_tokens=True).revoked_tokens == ["leaver"]
     assert token_names(old) == ["a", "b", "c"]
 
 
 def test_a_revocation_outlasts_the_records_of_a_cluster(old, fresh, file):
     add_tokens(old, "leaver")
-    fresh.restore(old.backup(file))
+    fresh.restore(old.backup(file), with_tokens=True)
     revoke(fresh, "leaver")
     RosterStore(fresh.server.settings).clear()
     assert fresh.restore(file).revoked_tokens == ["leaver"]

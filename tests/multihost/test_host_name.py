@@ -134,7 +134,7 @@ def test_a_backup_restores_a_single_host_with_another_name(tmp_path, hosts):
         host.cli("restart")
         assert host.names() == ["beta"], "a host without a topology follows the system's host name"
 
-        result = json.loads(host.cli("db", "restore", backup, "--json"))
+        result = json.loads(host.cli("db", "restore", backup, "--with-tokens", "--json"))
 
         assert {nic["vm"]: nic["addresses"] for nic in result["reserved"]} == addresses
         assert host.lab.api("hv1", "/tokens") == tokens

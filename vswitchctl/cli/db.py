@@ -278,15 +278,23 @@ def restore(
         bool,
         typer.Option("--force", help="Restore even if a host refuses a topology, as for a device in use."),
     ] = False,
+    with_tokens: Annotated[
+        bool,
+        typer.Option(
+            "--with-tokens",
+            help="Also restore the API tokens that this database does not know, as after a total loss.",
+        ),
+    ] = False,
     verbose: VerboseOption = False,
     json: JsonOption = False,
 ) -> None:
     """Restore the topologies, the tokens and the history from a backup, and discard the current data.
 
     All hosts then change their networks to match the restored topologies. The address of each joined VM is
-    reserved until the VM comes back, on any host. A token that was revoked after the backup stays revoked.
-    The command first shows the plan of each topology and what it cannot bring back, and asks for confirmation
-    unless you give --yes or --json. It saves the previous contents in a file.
+    reserved until the VM comes back, on any host. A token that was revoked after the backup stays revoked,
+    and one that this database does not know returns only with --with-tokens. The command first shows the plan
+    of each topology and what it cannot bring back, and asks for confirmation unless you give --yes or --json.
+    It saves the previous contents in a file.
 
     A single host takes over the topologies of the backup's host. If they list that host's name, this host
     takes the name, unless it has the setting 'host'. If its database is too damaged to start, the command
@@ -294,7 +302,7 @@ def restore(
     """
     settings = launch.running_settings(_load_settings_as_root(ctx))
     with stand_in(settings) as substitute:
-        restoring = Restore(settings, file, substitute)
+        restoring = Restore(settings, file, substitute, with_tokens=with_tokens)
         current, restored = restoring.read_topologies()
         refuse_unreadable(restored, restoring.read_other_hosts())
         show_restore_plans(settings.api_socket, current, restored, verbose=verbose, force=force)
@@ -302,6 +310,7 @@ def restore(
         if not json:
             for warning in preview.warnings:
                 warning_line(warning)
+            _note_left_out_tokens(preview)
         if not yes and not json:
             ask_yes_or_no(
                 f"Replace all topologies, tokens and history with the contents of the backup {file}?",
@@ -327,6 +336,15 @@ def restore(
         launch.restart(settings, _ignore_progress)
 
 
+def _note_left_out_tokens(result: Restored) -> None:
+    if result.left_out_tokens:
+        note_line(
+            "the restore leaves these tokens out, because this database cannot tell whether they were "
+            f"revoked after the backup: {', '.join(result.left_out_tokens)}; create new ones, or add "
+            "--with-tokens"
+        )
+
+
 def _ignore_progress(_message: object) -> None:
     """Discard a progress message."""
 
@@ -348,6 +366,8 @@ def _format_restored(file: Path, result: Restored) -> list[str]:
     ]
     if result.revoked_tokens:
         lines.append(f"tokens that stay revoked: {', '.join(result.revoked_tokens)}")
+    if result.left_out_tokens:
+        lines.append(f"tokens that were left out: {', '.join(result.left_out_tokens)}")
     if result.reserved:
         lines.append("these addresses are reserved until their endpoints come back:")
         lines += [f"  {entry.description}: {' '.join(entry.addresses)}" for entry in result.reserved]

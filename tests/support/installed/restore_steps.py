@@ -39,7 +39,9 @@ def restore_the_site_after_a_total_loss(site: Site) -> None:
     site.on_each_hypervisor(lambda host: host.install_package(site.package))
     form_the_cluster(site)
     site.hv1.path(BACKUP).write_bytes(backup)
-    site.hv1.run(block("sh", "vswitchctl db restore --yes"))
+    restore = block("sh", "vswitchctl db restore --yes")
+    assert "tokens that were left out: " in site.hv1.run(restore)
+    site.hv1.run(restore.replace("--yes", "--yes --with-tokens"))
 
     assert site.hv3.run("vswitchctl token list --json") == tokens
     site.on_each_hypervisor(

@@ -63,6 +63,7 @@ class Restored(NamedTuple):
     topologies: Sequence[str]
     tokens: Sequence[str]
     revoked_tokens: Sequence[str]
+    left_out_tokens: Sequence[str]
     reserved: Sequence[AddressedNic]
     warning_details: Sequence[WarningView]
 
@@ -74,10 +75,19 @@ class Restored(NamedTuple):
 class Restore:
     """The restore of one backup file. All methods may raise UserError and Unreachable.
 
-    `stand_in` is the server that takes the place of a damaged database.
+    `stand_in` is the server that takes the place of a damaged database. `with_tokens` also restores the
+    tokens that the database does not know.
     """
 
-    def __init__(self, settings: Settings, path: Path, stand_in: IntentServer | None = None) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        path: Path,
+        stand_in: IntentServer | None = None,
+        *,
+        with_tokens: bool = False,
+    ) -> None:
+        self._with_tokens = with_tokens
         self._settings = settings
         self._server = stand_in or IntentServer(settings)
         self._maintenance = DatabaseMaintenance(settings, self._server)
@@ -98,7 +108,7 @@ class Restore:
     def read_topologies(self) -> tuple[CopiedTopologies, CopiedTopologies]:
         """Return the topologies that the database has now, and those that it would have after the restore."""
         current = read_rows(self._remote, self._schema)
-        restored = _Plan(self._settings, self._backup, current).adopted_rows
+        restored = _Plan(self._settings, self._backup, current, with_tokens=self._with_tokens).adopted_rows
         return CopiedTopologies(current, self._schema), CopiedTopologies(restored, self._schema)
 
     def read_other_hosts(self) -> dict[str, StoredHost]:
@@ -128,7 +138,7 @@ class Restore:
         # One transaction reads all of these, so the guard on the last write also covers the tokens.
         needed = (TOPOLOGY, HOST, MEMBER, WRITE_LOG, tables.TOKENS, tables.CLUSTER_RECORD)
         current = read_rows(self._remote, self._schema, needed)
-        return _Plan(self._settings, self._backup, current)
+        return _Plan(self._settings, self._backup, current, with_tokens=self._with_tokens)
 
 
 def _names(rows: Rows, table: str) -> set[str]:
@@ -138,7 +148,7 @@ def _names(rows: Rows, table: str) -> set[str]:
 class _Plan:
     """The transaction that restores a backup into a database with the rows `current`, and its effects."""
 
-    def __init__(self, settings: Settings, backup: Rows, current: Rows) -> None:
+    def __init__(self, settings: Settings, backup: Rows, current: Rows, *, with_tokens: bool) -> None:
         self._settings = settings
         self._current = current
         self._host = settings.host
@@ -149,7 +159,7 @@ class _Plan:
             self._host = choose_name(backup, former_names & listed_names(backup), settings.host)
             self._site_hosts.add(self._host)
         adoption = plan_adoption(backup, former_names - {self._host}, self._host)
-        self._tokens = RestoredTokens(backup, current)
+        self._tokens = RestoredTokens(backup, current, with_unknown=with_tokens)
         self.adopted_rows = {**adoption.applied_to(backup), tables.TOKENS: self._tokens.rows}
         self._topologies = _names(backup, TOPOLOGY)
         self._nics = Nics(backup)
@@ -166,6 +176,7 @@ class _Plan:
             topologies=sorted(self._topologies),
             tokens=sorted(_names(self.adopted_rows, tables.TOKENS)),
             revoked_tokens=sorted(self._tokens.revoked),
+            left_out_tokens=sorted(self._tokens.left_out),
             reserved=self._addresses.reserved,
             warning_details=warnings,
         )

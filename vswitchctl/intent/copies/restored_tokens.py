@@ -3,6 +3,9 @@
 A token of the backup stays away if the database has a record of its revocation. The database also takes
 over the backup's records, so that a new site does not revive a token from an even older backup.
 
+A token that the database does not know at all, as after a total loss, may have been revoked since the backup.
+It therefore returns only if the user asks for it.
+
 Releases up to 0.13.0 left no record. If the database is the continuation of the backup, a token that it has
 lost since then therefore also counts as revoked, unless a restore has removed it.
 """
@@ -52,15 +55,17 @@ def _recorded_ids(rows: Rows, kind: str) -> set[str]:
 
 
 class RestoredTokens:
-    """`rows` has the tokens to restore by their UUIDs, and `revoked` has the names of the backup's others."""
+    """`rows` has the tokens to restore by their UUIDs. `revoked` and `left_out` name the backup's others."""
 
-    def __init__(self, backup: Rows, current: Rows) -> None:
+    def __init__(self, backup: Rows, current: Rows, *, with_unknown: bool) -> None:
         unrevoked = _token_ids(current) | _recorded_ids(current, SET_ASIDE)
         recorded = _recorded_ids(current, REVOCATION)
         revoked = recorded | _recorded_ids(backup, REVOCATION)
         if _continues(current, backup):
             revoked |= _token_ids(backup) - unrevoked
-        self.rows = {uuid: row for uuid, row in backup[TOKENS].items() if row["id"] not in revoked}
+        left_out = set() if with_unknown else _token_ids(backup) - unrevoked - revoked
+        self.rows = {uuid: row for uuid, row in backup[TOKENS].items() if row["id"] not in revoked | left_out}
+        self.left_out = [row["name"] for row in backup[TOKENS].values() if row["id"] in left_out]
         self.revoked = [row["name"] for row in backup[TOKENS].values() if row["id"] in revoked]
         self._unrecorded = revoked - recorded
         self._set_aside = unrevoked - revoked - _token_ids(backup)
