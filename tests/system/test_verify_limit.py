@@ -106,25 +106,51 @@ def test_a_plain_request_stops_with_its_client(mesh: Stack) -> None:
     until(lambda: count_commands_for_a_while(mesh) < 5, "the traces have stopped", 10)
 
 
-def test_a_matrix_that_would_fill_gigabytes_is_refused_but_its_rows_are_not(
-    shared: Stack, tmp_path: Path
-) -> None:
+def apply_varied(stack: Stack, file: Path, endpoints: int, ports: int) -> None:
+    """Apply one network in which each endpoint has its own ACL, with some ports of its own."""
     acls = {}
     nodes: dict[str, object] = {"vl-br": {"kind": "bridge"}}
-    for number in range(150):
-        ports = list(range(20 * number + 1, 20 * number + 20, 2))
+    for number in range(endpoints):
+        own_ports = range(20 * number + 1, 20 * number + 2 * ports, 2)
         acls[f"a{number}"] = [
-            {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [port]} for port in ports
+            {"direction": "in", "action": "allow", "protocol": "tcp", "ports": [port]} for port in own_ports
         ]
         interface = {"network": "lan", "ip": f"10.1.0.{number + 10}/24", "acls": f"a{number}"}
         nodes[f"vl-n{number}"] = {"kind": "namespace", "bridge": "vl-br", "interfaces": {"eth0": interface}}
-    file = tmp_path / "varied.yaml"
     networks = {"lan": {"subnets": "10.1.0.0/24"}}
     file.write_text(yaml.safe_dump({"name": "varied", "networks": networks, "acls": acls, "nodes": nodes}))
-    shared.apply(file)
+    stack.apply(file)
 
+
+def peak_megabytes(stack: Stack) -> int:
+    pid = (stack.run_dir / "daemon.pid").read_text().strip()
+    status = Path("/proc", pid, "status").read_text()
+    return int(status.partition("VmHWM:")[2].split()[0]) // 1000
+
+
+def test_a_matrix_that_would_fill_gigabytes_is_refused_but_its_rows_are_not(
+    shared: Stack, tmp_path: Path
+) -> None:
+    apply_varied(shared, tmp_path / "varied.yaml", endpoints=100, ports=10)
     refused = shared.call("verify", "varied")
     assert refused.returncode == 1
-    assert "but the limit is 20,000,000" in refused.stderr and "--from" in refused.stderr
+    assert "exceeds the limit of 100 MB" in refused.stderr and "--from" in refused.stderr
+    with shared.http() as http:
+        reply = http.get("/topologies/varied:reachability", timeout=scaled(60))
+    assert "exceeds the limit of 100 MB" in reply.json()["detail"]
     shared.cli("verify", "varied", "--from", "vl-n0", "--limit", "50")
+    assert peak_megabytes(shared) < 1000
+    shared.cli("destroy", "varied", "--yes")
+
+
+def test_a_matrix_just_below_the_limit_leaves_the_daemon_below_a_gigabyte(
+    shared: Stack, tmp_path: Path
+) -> None:
+    apply_varied(shared, tmp_path / "varied.yaml", endpoints=66, ports=1)
+    for route in ("verify?limit=50", "verify?limit=50&format=ndjson", "reachability"):
+        with shared.http() as http:
+            reply = http.get(f"/topologies/varied:{route}", timeout=scaled(120))
+        print(f"{len(reply.content) / 1e6} MB sent, and {peak_megabytes(shared)} MB at most")
+        assert 80e6 < len(reply.content) < 101e6
+        assert peak_megabytes(shared) < 1000
     shared.cli("destroy", "varied", "--yes")

@@ -16,6 +16,7 @@ from vswitchctl.api.host_proxy import Relay
 from vswitchctl.api.middleware.access_control import Guard, calls_of
 from vswitchctl.api.middleware.head import HeadAsGet
 from vswitchctl.api.middleware.idempotency import IdempotencyKeys
+from vswitchctl.api.middleware.stream_errors import ReportStreamErrors
 from vswitchctl.api.middleware.unknown_names import RefuseUnknownNames
 from vswitchctl.api.noun_router import NounRoute
 from vswitchctl.api.openapi import TAGS, describe
@@ -160,6 +161,7 @@ def create_app(
     app.state.event_subscription = SharedSubscription()
     app.state.metrics = ApiMetrics(host)
     # A request passes through the middleware from the last line to the first.
+    app.add_middleware(ReportStreamErrors)
     app.add_middleware(Relay, peers=app.state.peers)
     app.add_middleware(IdempotencyKeys)
     app.add_middleware(RefuseUnknownNames)

@@ -45,6 +45,8 @@ class Outer(NamedTuple):
 
 
 WANS = (Outer("wan0", "198.51.100", "2001:db8:a"), Outer("wan1", "198.51.101", "2001:db8:b"))
+TAGGED = {"wan1": 101}
+"""The uplinks of these outside networks are trunks with this VLAN."""
 THROUGH_HOST = Outer("", "198.51.102", "2001:db8:c")
 
 ROUTED_BY_INTERNET = (*(f"{outer.ipv6}::/48" for outer in (*WANS, THROUGH_HOST)), "192.168.7.0/24")

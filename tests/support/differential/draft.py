@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from tests.support.differential.addresses import THROUGH_HOST, WANS, Outer
+from tests.support.differential.addresses import TAGGED, THROUGH_HOST, WANS, Outer
 
 Document = dict[str, Any]
 
@@ -75,7 +75,8 @@ class Draft:
         return node
 
     def add_uplink(self, network: str, bridge: str) -> None:
-        uplink = {"kind": "uplink", "bridge": bridge, "interface": f"to-{network}", "network": network}
+        uplink = {"kind": "uplink", "bridge": bridge, "interface": f"to-{network}"}
+        uplink |= {"trunk": {network: TAGGED[network]}} if network in TAGGED else {"network": network}
         self.document["nodes"].setdefault(f"up-{network}", uplink)
 
     def lead_out(self, number: int, router: Document, outer: Outer) -> None:

@@ -13,6 +13,7 @@ import pytest
 from tests.support.commands import run
 from tests.support.daemon.stack import destroy_all
 from tests.support.differential import addresses
+from tests.support.differential.access_port import access_port
 from tests.support.differential.addresses import HOST_ADDRESS, HOST_SECOND_ADDRESS, THROUGH_HOST, WANS
 from tests.support.differential.controller import learning_controller
 from tests.support.differential.layout import INTERNET, OFFICE, OUTSIDE, SECOND_NETWORK
@@ -89,6 +90,9 @@ def outside() -> Iterator[None]:
         for namespace, devices in _DEVICES.items():
             for name in devices:
                 device = f"to-{name}"
+                if name in addresses.TAGGED:
+                    cleanup.enter_context(access_port(device, addresses.TAGGED[name], name, namespace))
+                    continue
                 run("ip", "link", "add", device, "up", "type", "veth", "peer", name, "netns", namespace)
                 cleanup.callback(run, "ip", "link", "delete", device)
                 run("ethtool", "-K", device, "tx", "off")

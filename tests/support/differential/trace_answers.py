@@ -8,7 +8,13 @@ from random import Random
 import httpx
 
 from tests.support.commands import inside
-from tests.support.differential.addresses import HOST_ADDRESSES, ROUTED_BY_INTERNET, THROUGH_HOST, WANS
+from tests.support.differential.addresses import (
+    HOST_ADDRESSES,
+    ROUTED_BY_INTERNET,
+    TAGGED,
+    THROUGH_HOST,
+    WANS,
+)
 from tests.support.differential.disturbances import without_stopped_endpoint
 from tests.support.differential.draft import Document, list_interfaces
 from tests.support.differential.layout import (
@@ -66,7 +72,10 @@ def find_entry(document: Document, packet: Packet) -> dict[str, str]:
     if not source.is_outside and is_primary(document, source):
         return {"source": start}
     field = "ipv6_src" if is_ipv6(source.address) else "nw_src"
-    return {"source": start, "packet": f"{field}={source.address}"} if start else {}
+    headers = f"{field}={source.address}"
+    if vlan := TAGGED.get(start.removeprefix("up-")):
+        headers = f"dl_vlan={vlan},{headers}"
+    return {"source": start, "packet": headers} if start else {}
 
 
 def choose_traces(

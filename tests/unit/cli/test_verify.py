@@ -7,10 +7,10 @@ import pytest
 
 from tests.support.api.command_line import CommandLine
 from tests.support.api.served_api import Served, document
+from tests.support.matrices import matrix_views
 from tests.support.samples.endpoint_pair import pair, rule
 from vswitchctl.cli.verify_text import isolation_lines
 from vswitchctl.diagnostics.verification.expectations import Expectations
-from vswitchctl.diagnostics.verification.view import matrix_views
 from vswitchctl.errors import Unreachable
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactView
@@ -83,6 +83,20 @@ def test_the_matrix_is_shown_with_what_reaches_some_only(cli: CommandLine, api: 
         ),
     ]
     assert api.service.verified == [VerifyRequest(topology="pair", source="red", to="b", limit=9)]
+
+
+def test_an_internal_error_in_the_stream_is_not_taken_for_a_lost_connection(
+    cli: CommandLine, api: Served
+) -> None:
+    class Broken(dict):
+        def __getitem__(self, name):
+            raise KeyError("a bug")
+
+    api.service.verify_views = Broken(pair=None)
+    result = cli.run("verify", "pair")
+    assert result.code == 1
+    assert "KeyError: 'a bug'" in result.err and "report this bug" in result.err
+    assert "connection" not in result.err
 
 
 def test_the_matrix_has_only_the_selected_rows_and_columns(cli: CommandLine, api: Served) -> None:

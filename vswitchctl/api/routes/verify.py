@@ -14,6 +14,7 @@ import httpx
 from fastapi import Query, Request
 from fastapi.responses import Response, StreamingResponse
 from pydantic import TypeAdapter, ValidationError
+from pydantic_core import to_json
 from starlette.background import BackgroundTask
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
@@ -73,7 +74,7 @@ Destination = Annotated[
         }
     },
 )
-@access(forwards=True)
+@access(forwards=True, queued=True)
 async def verify(
     request: Request,
     name: str,
@@ -154,10 +155,10 @@ def _verify_on_host(peers: Peers, host: str, request: Request) -> Iterator[Verif
     raise Unreachable(f"host '{host}' ended its reply before the verification had a result")
 
 
-def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Generator[str]:
+def _stream_progress(first: VerifyProgress, progress: Iterator[VerifyProgress]) -> Generator[bytes]:
     try:
         for update in chain([first], progress):
             findings = () if update.result is None else tuple(list_findings(update.result))
-            yield update.model_copy(update={"findings": findings}).model_dump_json() + "\n"
+            yield to_json(update.model_copy(update={"findings": findings})) + b"\n"
     except VswitchctlError as error:
-        yield problem_of(error).model_dump_json() + "\n"
+        yield to_json(problem_of(error)) + b"\n"

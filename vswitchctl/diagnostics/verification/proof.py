@@ -1,6 +1,5 @@
 """Check that the installed flows allow and block the expected traffic, using `ofproto/trace`."""
 
-import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -8,7 +7,6 @@ from copy import copy
 from dataclasses import replace
 from functools import partial
 from ipaddress import IPv4Address
-from itertools import product
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -36,6 +34,7 @@ from vswitchctl.diagnostics.verification.coverage import Coverage
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
 from vswitchctl.diagnostics.verification.isolation import Isolation
+from vswitchctl.diagnostics.verification.matrix import Matrix
 from vswitchctl.diagnostics.verification.nat_paths import (
     NatPath,
     find_failed_check,
@@ -55,6 +54,7 @@ from vswitchctl.diagnostics.verification.packets import (
     relayed_packet,
 )
 from vswitchctl.diagnostics.verification.path_choice import PathChoice, vary_single_paths
+from vswitchctl.diagnostics.verification.progress import at_intervals
 from vswitchctl.diagnostics.verification.protections import site_protections
 from vswitchctl.diagnostics.verification.proven_ports import ProvenPorts
 from vswitchctl.diagnostics.verification.reasons import deciding_entity, explain_verdict
@@ -71,8 +71,6 @@ from vswitchctl.diagnostics.verification.unknowns import (
 from vswitchctl.diagnostics.verification.view import (
     expectation_views,
     line_of,
-    matrix_views,
-    refuse_large_matrix,
 )
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
@@ -98,7 +96,6 @@ from vswitchctl.reachability.ways import Way
 from vswitchctl.reconcile.first_pass import wait_for_first_pass
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.routing import find_router, uplinks_of
 from vswitchctl.topology.queries.traffic_classes import (
@@ -108,9 +105,6 @@ from vswitchctl.topology.queries.traffic_classes import (
     with_other_ways,
 )
 from vswitchctl.topology.queries.virtual_ips import possible_holders
-
-PROGRESS_INTERVAL = scaled(0.5)
-"""The seconds between two reports of the progress. The caller can stop a verification at each report."""
 
 MAX_UNPROVEN_REASONS = 20
 
@@ -205,15 +199,14 @@ class VerifyService:
         )
         sources = select_endpoints(expectations, request.source)
         targets = select_endpoints(expectations, request.to)
-        refuse_large_matrix(expectations, sources, targets)
-        for _ in _at_intervals(_predict(expectations, sources, targets)):
+        matrix = Matrix(stored, expectations, sources, targets)
+        for _ in at_intervals(matrix.fill()):
             yield VerifyProgress(done=0, total=0)
         sample = choose_sample(expectations, sources, targets, request.limit)
         switches = Switches(hosts, stored, self._commands)
         proof = _Proof(hosts, switches, stored, expectations, request.limit)
         with closing(proof):
             yield from proof.run(sample, sources, targets)
-        groups, cells, traffic = matrix_views(stored, expectations, sources, targets)
         site = site_protections(stored, self._loop.host, self._protections(), self._peers, switches.silent)
         # Treat each port mirror as a possible traffic leak, since flows cannot filter mirrored packets.
         exposed = sum(view.status == "open" for view in site.views) + len(proof.mirror_ports)
@@ -232,9 +225,9 @@ class VerifyService:
             topology=stored.topology.name,
             generation=stored.generation,
             status=topology_view(stored, last_pass).status.value,
-            traffic=traffic,
-            groups=groups,
-            cells=cells,
+            traffic=matrix.traffic,
+            groups=matrix.groups,
+            cells=tuple(matrix.cells),
             differences=(
                 *expectation_views(stored, expectations, sources, targets),
                 *proof.differences,
@@ -359,7 +352,7 @@ class _Proof:
         return [check for _, check in placed]
 
     def _run_round(self, traces: Iterable[TraceGenerator[None]]) -> Iterator[VerifyProgress]:
-        for _ in _at_intervals(self._batches.run(traces)):
+        for _ in at_intervals(self._batches.run(traces)):
             yield self.progress()
 
     def _trace_one_path(self, check: _Check, paths: PathChoice) -> TraceGenerator[None]:
@@ -456,7 +449,7 @@ class _Proof:
                 "external address of the router. The hosts choose the receiver at run time"
             )
         if path.incoming:
-            ingress = self._locate_uplink(uplinks[0])
+            ingress = replace(self._locate_uplink(uplinks[0]), arrival_network=outside_network)
             packet = incoming_packet(path, topology, uplinks[0], outside_network)
             receivers = {path.end, endpoint.via}
         else:
@@ -726,9 +719,11 @@ class _Proof:
         if decision.verdict == "unknown" and (ends := sent.goal.wanted.intersection(walk.reached)):
             # Our flows have done their part, and a controller or a physical switch does the rest.
             decision = decision._replace(verdict="delivered", receivers=ends)
-        # Check the path against the smaller of the two MTUs.
-        mtus = [self._endpoint_mtu(source), self._endpoint_mtu(to) if to else self._outside_mtu(source)]
-        size = 0 if sent.title else min(mtus)
+        size = 0
+        if not sent.title:  # Check the path against the smaller of the two MTUs.
+            size = min(
+                self._endpoint_mtu(source), self._endpoint_mtu(to) if to else self._outside_mtu(source)
+            )
         losses = Losses(self._hosts, source, walk, size, packet.ip_version)
         lost = [losses.before_end(end) for end in sorted(decision.receivers)] or [losses.at_held_link()]
         return Leg(sent, decision._replace(loss=lost[0] if all(lost) else None), walk)
@@ -820,22 +815,6 @@ class _Proof:
                 if walk.steps[number].priority is not None and self._judge.owner(walk.steps[number]) is None:
                     return number
         return None
-
-
-def _predict(expectations: Expectations, sources: Iterable[str], targets: Iterable[str]) -> Iterator[None]:
-    """Compute the verdicts between the classes of some endpoints in advance, and yield after each pair."""
-    for source, to in product(expectations.by_class(sources), expectations.by_class(targets)):
-        expectations.of_classes(source, to)
-        yield
-
-
-def _at_intervals(steps: Iterable[None]) -> Iterator[None]:
-    """Run the steps of some work, and yield whenever it is time to report the progress."""
-    report_at = time.monotonic() + PROGRESS_INTERVAL
-    for _ in steps:
-        if time.monotonic() >= report_at:
-            yield
-            report_at = time.monotonic() + PROGRESS_INTERVAL
 
 
 def _find_fault(transcript: Transcript) -> HealthView | None:

@@ -1,4 +1,4 @@
-"""Build the API responses that show which endpoints can reach each other."""
+"""Explain the expected verdicts, and compare them with the section `expect` of the file."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
@@ -7,9 +7,8 @@ from typing import NamedTuple
 from vswitchctl.diagnostics.verification.expectations import Expectations
 from vswitchctl.diagnostics.verification.reasons import PairVerdict, Why, deciding_entity, explain_verdict
 from vswitchctl.diagnostics.verification.undecided_pairs import known_verdicts
-from vswitchctl.errors import UserError
 from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.views.verify import CellView, DifferenceView, EndpointsView, TrafficView
+from vswitchctl.model.views.verify import DifferenceView
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.traffic_classes import Addressing, Traffic
 
@@ -89,101 +88,12 @@ def _find_blocked(kinds: Sequence[Traffic], verdicts: Sequence[PairVerdict]) -> 
     return None
 
 
-UNCONNECTED_REASONS = frozenset({Why.TENANT, Why.ADDRESS})
-
-
 def line_of(stored: Stored, entity: str, rule: int = 0) -> str | None:
     """Return the 'file:line' at which a rule is defined.
 
     If the rule's line is unknown, return the line of its parent object, such as the ACL.
     """
     return stored.sources.get(f"{entity}/{rule}") or stored.sources.get(entity)
-
-
-MAX_VERDICTS = 20_000_000
-"""A matrix has a verdict for each pair of groups and each kind of traffic. This many can fill gigabytes."""
-
-
-def refuse_large_matrix(expectations: Expectations, sources: Iterable[str], targets: Iterable[str]) -> None:
-    pairs = len(expectations.by_class(sources)) * len(expectations.by_class(targets))
-    kinds = len(expectations.traffic)
-    if pairs * kinds > MAX_VERDICTS:
-        raise UserError(
-            f"the matrix would have {pairs * kinds:,} verdicts, for {pairs:,} pairs of endpoint groups and "
-            f"{kinds:,} kinds of traffic, but the limit is {MAX_VERDICTS:,}",
-            "verify one tenant or one network at a time, with --from",
-        )
-
-
-def matrix_views(
-    stored: Stored, expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
-) -> tuple[tuple[EndpointsView, ...], tuple[CellView, ...], tuple[TrafficView, ...]]:
-    """Build the API's table of the traffic that is allowed from the sources to the targets.
-
-    The table omits traffic between different tenants unless a router connects them.
-    """
-    senders = expectations.by_class(sources)
-    receivers = expectations.by_class(targets)
-    shown = {*sources, *targets}
-    index_of = {number: index for index, number in enumerate(sorted({*senders, *receivers}))}
-    groups = []
-    for number in index_of:
-        members = expectations.classes[number]
-        groups.append(
-            EndpointsView(
-                members=tuple(endpoint.end for endpoint in members if endpoint.end in shown),
-                tenant=members[0].tenant,
-                network=members[0].network,
-                acls=members[0].station.acls,
-                is_source=number in senders,
-                is_target=number in receivers,
-            )
-        )
-    cells = []
-    for a, b in product(sorted(senders), sorted(receivers)):
-        pair = next(expectations.pairs_of(a, b), None)
-        if pair is None:
-            continue
-        verdicts = known_verdicts(expectations, *pair)
-        distinct = set(verdicts)
-        if all(verdict.why in UNCONNECTED_REASONS for verdict in distinct):
-            continue
-        decisions = {verdict: decided_by(stored, expectations, pair, verdict) for verdict in distinct}
-        reasons, lines = zip(*map(decisions.__getitem__, verdicts), strict=True)
-        cells.append(
-            CellView(
-                source=index_of[a],
-                to=index_of[b],
-                pairs=expectations.count(senders[a], receivers[b]),
-                reaches=tuple(verdict.reaches for verdict in verdicts),
-                why=tuple(verdict.why for verdict in verdicts),
-                reasons=reasons,
-                sources=lines,
-            )
-        )
-    traffic = tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic)
-    return tuple(groups), tuple(cells), traffic
-
-
-def _traffic_view(traffic: Traffic, kinds: Sequence[Traffic]) -> TrafficView:
-    # For traffic on an indirect way, such as through NAT, list the same kind of traffic on the direct way.
-    direct: list[int] = []
-    if traffic.way != Addressing.DIRECT:
-        direct = [
-            index
-            for index, kind in enumerate(kinds)
-            if kind.way == Addressing.DIRECT and kind.name == traffic.name
-        ]
-    return TrafficView.model_validate(
-        {
-            "name": traffic.name,
-            "version": traffic.version,
-            "protocol": traffic.protocol,
-            "port": traffic.port,
-            "way": traffic.way.value,
-            "direct": direct,
-        }
-    )
 
 
 def decided_by(
