@@ -23,7 +23,7 @@ networks:
     gateway: 10.1.0.1
     dhcp: true
     libvirt: true
-    portgroups: {servers: {acls: servers}}
+    portgroups: {default: {}, servers: {acls: servers}}
   wan: {subnets: 198.51.100.0/24, gateway: 198.51.100.2}
 routers:
   edge: {networks: [web], outside: wan, nat: 198.51.100.10, routes: [{to: default, via: 198.51.100.1}]}

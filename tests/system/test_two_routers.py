@@ -116,7 +116,10 @@ def test_an_ipv6_trace_through_an_exit_host_includes_the_reply(stack, connect) -
     admit_all = {"direction": "in", "action": "allow", "stateful": False}
     drop_replies = {"direction": "out", "action": "deny", "protocol": "tcp", "stateful": False}
     address = "2001:db8:c:2::11"
-    for rules, is_answered in ((DENY_SSH, True), ([admit_all, drop_replies], False)):
+    for rules, is_answered in (
+        (DENY_SSH, True),
+        ([admit_all, drop_replies, {**admit_all, "direction": "out"}], False),
+    ):
         document = two_tenants({"through_host": True}, {"through_host": True}, rules)
         for node, network, prefix in (("a", "rn", "fd00:1::"), ("b", "bn", "2001:db8:c:2::")):
             declared = document["networks"][network]

@@ -20,7 +20,7 @@ networks:
     mtu: 1450
     dhcp: true
     libvirt: true
-    portgroups: {closed: {acls: closed}}
+    portgroups: {default: {}, closed: {acls: closed}}
 routers: {edge: {tenant: shop, networks: [web]}}
 nodes:
   br0: {kind: bridge}

@@ -2,6 +2,8 @@
 
 from random import Random
 
+from tests.support.whole_rules import without_lone_denials
+
 NETWORKS = {"web": 1, "db": 2}
 """The number in the subnets of each network."""
 
@@ -123,7 +125,7 @@ class Generator:
                 rules.append(rule)
             if self.chance(0.3):
                 rules.append({"direction": direction, "action": "allow"})
-        return rules
+        return without_lone_denials(rules)
 
     def _subnet(self, rule: dict) -> str:
         subnets = (*_SUBNETS, *_WIDE_SUBNETS)

@@ -51,6 +51,7 @@ networks:
         storm: {broadcast: 50pps}
         allowed: {ip: 10.1.0.60}
         dhcp: {lease_time: 2h}
+      default: {}
   flat:
     tenant: blue
     subnets: 10.2.0.0/24

@@ -17,6 +17,7 @@ from tests.support.soak.documents import (
     prefix,
     without_empty_values,
 )
+from tests.support.whole_rules import without_lone_denials
 
 
 def networks_of(document: dict, tenant: str) -> list[str]:
@@ -103,7 +104,7 @@ class Generator:
         if self.chance(0.2 * len(rules)):
             del rules[self.rng.randrange(len(rules))]
         rules.insert(self.rng.randint(0, len(rules)), self._rule(document, tenant))
-        return name, rules
+        return name, without_lone_denials(rules)
 
     def group(self, document: dict) -> tuple[str, dict]:
         tenant = self.tenant(document)

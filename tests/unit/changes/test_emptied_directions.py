@@ -48,22 +48,37 @@ def test_the_refusal_names_the_line_the_interface_and_both_rules():
 @pytest.mark.parametrize(
     ("after", "word"),
     [
-        (SHOP.replace(OUT, CLOSED), "outbound"),
         (SHOP.replace("direction: in", "direction: out"), "inbound"),
         (SHOP.replace("[login, egress]", "egress"), "inbound"),
         (WITHOUT_SSH.replace("  db:", "  renamed:"), "inbound"),
         (WITHOUT_SSH.replace("login", "renamed"), "inbound"),
     ],
-    ids=["outbound", "turned", "detached", "renamed-node", "renamed-acl"],
+    ids=["turned", "detached", "renamed-node", "renamed-acl"],
 )
 def test_each_way_to_lose_the_last_rule_is_refused(after, word):
     (refusal,) = refusals(SHOP, after)
     assert f"no {word} rule would remain" in refusal
 
 
+def test_an_outbound_direction_is_guarded_unless_it_allowed_everything():
+    without_out = SHOP.replace(OUT, CLOSED)
+    (refusal,) = refusals(SHOP.replace(OUT, SSH.replace("in,", "out,")), without_out)
+    assert "no outbound rule would remain" in refusal
+    assert refusals(SHOP, without_out) == []
+
+
+def test_a_host_port_can_get_its_first_inbound_rule():
+    port = "  host: {kind: host-port, bridge: br0, interfaces: {lan0: {network: lan, ip: 10.1.0.2/24ACLS}}}\n"
+    assert refusals(SHOP + port.replace("ACLS", ""), SHOP + port.replace("ACLS", ", acls: login")) == []
+
+
 @pytest.mark.parametrize(
     ("rules", "is_refused"),
-    [(CLOSED, False), (f"{SSH}, {CLOSED}", True), (SSH.replace("allow", "deny"), True)],
+    [
+        (CLOSED, False),
+        (f"{SSH}, {CLOSED}", True),
+        (f"{SSH.replace('allow', 'deny')}, {SSH.replace('22', '80')}", True),
+    ],
 )
 def test_only_a_rule_that_blocks_everything_may_go_without_a_successor(rules, is_refused):
     assert bool(refusals(SHOP.replace(SSH, rules), WITHOUT_SSH)) == is_refused

@@ -301,9 +301,8 @@ def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
     ],
 )
 def test_a_stateless_denial_cuts_the_connections_whose_replies_it_drops(old, new, state, is_cut) -> None:
-    text = SHOP.replace(
-        "tcp, ports: [5432]}", "udp, ports: [53]}\n    - {direction: out, action: deny, KEYS}"
-    )
+    denials = "    - {direction: out, action: deny, KEYS}\n    - {direction: out, action: deny}"
+    text = SHOP.replace("tcp, ports: [5432]}", f"udp, ports: [53]}}\n{denials}")
     versions = (stored(text.replace("KEYS", keys)) for keys in (old, new))
     before, after = (replace(one, zones=allocate_zones(one.topology, {}, ())) for one in versions)
     change = HostChange(before, after, None)

@@ -196,7 +196,12 @@ def test_deleting_the_last_inbound_rule_opens_an_endpoint_to_its_lan_and_warns()
 
 def test_a_port_group_that_loses_its_acl_is_warned_about_but_a_changed_rule_is_not():
     text = replaced(SITE, ("10.1.0.1}", "10.1.0.1, libvirt: true, portgroups: {default: {acls: nas}}}"))
-    inbound, outbound = plan(text, (", portgroups: {default: {acls: nas}}", "")).warnings
+    removal = ", portgroups: {default: {acls: nas}}", ""
+    assert len(plan(text, removal).warnings) == 1, "all outbound traffic is allowed already"
+    limited = text.replace(
+        "{direction: out, action: allow}", "{direction: out, action: allow, protocol: tcp}"
+    )
+    inbound, outbound = plan(limited, removal).warnings
     assert inbound.startswith("no inbound rule remains for port group web/default,")
     assert outbound.startswith("no outbound rule remains for port group web/default,")
     assert plan(text, ("ports: 445", "ports: 446")).warnings == ()

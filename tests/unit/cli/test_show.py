@@ -43,7 +43,7 @@ networks:
     reserved: [10.1.0.100-109]
     dhcp: true
     libvirt: true
-    portgroups: {front: {acls: open}}
+    portgroups: {default: {}, front: {acls: open}}
   wan: {tenant: site, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
 routers:
   edge:

@@ -68,7 +68,7 @@ WAYS_ROUND = {
         "VM web/admin in port group",
     ),
     "a port group without an ACL": (
-        [(DB, DB.replace("}", ", libvirt: true, portgroups: {safe: {acls: db}}}"))],
+        [(DB, DB.replace("}", ", libvirt: true, portgroups: {default: {}, safe: {acls: db}}}"))],
         "reaches a VM in port group db/default with TCP from 10.1.0.9 to 10.2.0.2 port 80, because no ACL",
     ),
     "a port group without port security": (

@@ -7,8 +7,9 @@ from vswitchctl.features.acl.checks import check_interface_acls
 from vswitchctl.features.libvirt_networks.checks_addresses import check_assigned_addresses
 from vswitchctl.features.libvirt_networks.checks_external_dhcp import check_external_dhcp, check_leased_peers
 from vswitchctl.features.qos.checks import check_interface_profile
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.value_types import NAME
-from vswitchctl.model.state.joined_nics import libvirt_names
+from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import shown
@@ -43,6 +44,21 @@ def check_libvirt_names(subject: Subject) -> Iterator[Issue]:
             )
 
 
+def check_default_port_group(subject: Subject) -> Iterator[Issue]:
+    """Refuse ACLs from which a VM escapes by naming no port group, unless the file says what it gets."""
+    for name, network in subject.topology.networks.items():
+        filtered = next((group for group in network.portgroups.values() if group.acls), None)
+        if filtered is None or network.libvirt is None or DEFAULT_GROUP in network.portgroups:
+            continue
+        yield Issue(
+            ("networks", name, "portgroups"),
+            f"network '{name}' has a port group with ACLs, but a VM that names no port group would get none",
+            f"add the port group '{DEFAULT_GROUP}: {{acls: [{', '.join(filtered.acls)}]}}' for such VMs, or "
+            f"'{DEFAULT_GROUP}: {{}}' to leave them unfiltered",
+            concern=concerning("no-default-port-group", name),
+        )
+
+
 def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
     """Check the ACLs and the QoS profile of each port group with the same rules as for an interface."""
     for group in subject.port_groups:
@@ -54,4 +70,5 @@ def check_port_group_policy(subject: Subject) -> Iterator[Issue]:
 HOOKS = CheckHooks(
     layout=(check_libvirt_names, check_assigned_addresses, check_external_dhcp),
     policy=(check_port_group_policy, check_leased_peers),
+    tightened=(check_default_port_group,),
 )

@@ -348,6 +348,11 @@ class RuleBase(ClosedModel):
         peer: Peer = getattr(self, "from" if self.direction == "in" else "to")
         return peer
 
+    @property
+    def matches_all(self) -> bool:
+        """Check whether the rule matches every IP packet of its direction."""
+        return self.protocol == "any" and not self.peer.named
+
 
 def _join_with_or(names: tuple[str, ...]) -> str:
     return f"{', '.join(names[:-1])} or {names[-1]}"

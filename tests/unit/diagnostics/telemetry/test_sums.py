@@ -22,7 +22,7 @@ from vswitchctl.pipeline.cookies import DEFAULT_DENY_RULES, rules_of, without_ru
 from vswitchctl.reconcile.passes import Pass, PassChanges
 from vswitchctl.topology.load import load_text
 
-DENY = "{direction: in, action: deny, protocol: udp}"
+DENY = "{direction: in, action: deny}"
 TEXT = f"""
 name: site
 tenants: {{red: {{}}, blue: {{}}}}

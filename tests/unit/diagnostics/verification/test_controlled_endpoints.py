@@ -131,7 +131,7 @@ def test_the_file_may_expect_that_the_controller_isolates_an_endpoint() -> None:
 def test_the_file_cannot_expect_the_controller_to_pass_what_a_managed_bridge_blocks() -> None:
     expect = "expect: {reachable: [[near:eth0, web:eth0]]}"
     assert not unmet_pairs(SITE + expect)
-    closed = SITE.replace("direction: in, action: allow", "direction: in, action: deny")
+    closed = SITE.replace("in, action: allow, protocol: tcp, ports: 80, from: 10.0.0.254", "in, action: deny")
     assert unmet_pairs(closed + expect) == [("near:eth0", "web:eth0")]
 
 

@@ -59,7 +59,7 @@ def test_a_specific_deny_rule_is_overridden_only_for_the_recorded_peer() -> None
         "log": True,
         "description": "a\n#b",
     }
-    view = suggest(tiers(db=[deny]), "10.1.0.5", "10.2.0.12", wide=True)
+    view = suggest(tiers(db=[deny, DENY_ALL[0]]), "10.1.0.5", "10.2.0.12", wide=True)
     assert [(new.position, new.rule["from"], new.overrides) for new in view.suggestions] == [
         (0, {"interface": "user:eth0"}, "rule 1 of ACL db (deny any from network net1)"),
         (1, {"network": "net2"}, ""),
@@ -126,7 +126,7 @@ def test_changing_ports_get_a_range_or_a_warning(
         for port, n in counts.items()
     ]
     record = AuditRecordView(topology="tiers", interface="db:eth0", entries=entries)
-    view = suggest_rules(load_text(yaml.safe_dump(tiers(db=acl))).require(), record, {})
+    view = suggest_rules(load_text(yaml.safe_dump(tiers(db=[*acl, DENY_ALL[0]]))).require(), record, {})
     assert [(new.rule["ports"], new.count) for new in view.suggestions] == [(ports, sum(counts.values()))]
     found = [text for text in view.warnings if "udp from 10.1.0.5" in text]
     assert [warning in text for text in found] == [True] * bool(warning)
