@@ -12,6 +12,7 @@ import yaml
 
 from tests.support.daemon.sharing import fresh_stack
 from tests.support.daemon.stack import Stack
+from tests.support.waiting import until
 from vswitchctl.client import Client
 from vswitchctl.errors import Conflict
 
@@ -148,6 +149,23 @@ def test_no_client_undoes_an_added_rule_unless_it_is_told_to(stack: Stack, tmp_p
     assert stack.call("apply", str(file), "--yes").returncode == 1, "the rollback has brought the edits back"
     stack.cli("apply", str(file), "--yes", "--overwrite")
     stack.cli("apply", str(file), "--yes")
+
+
+def test_a_file_reverses_the_rollback_of_a_person_only_on_request(stack: Stack, tmp_path: Path) -> None:
+    file = tmp_path / "trial.yaml"
+    file.write_text(TEXT)
+    stack.apply(file)
+    file.write_text(TEXT.replace("[80]", "[22, 80]"))
+    stack.cli("apply", str(file), "--yes", "--confirm", "1")
+    until(lambda: "22, 80" not in stored(stack)["text"], "the timer rolls back")
+    stack.cli("apply", str(file), "--yes")
+    stack.cli("rollback", "trial", "--yes")
+    refused = stack.call("apply", str(file), "--yes")
+    assert refused.returncode == 1 and "--overwrite" in refused.stderr
+    with Client(socket=stack.run_dir / "api.sock") as client, pytest.raises(Conflict, match="would undo"):
+        client.apply(file)
+    assert "22, 80" not in stored(stack)["text"]
+    stack.cli("apply", str(file), "--yes", "--overwrite")
 
 
 def test_the_stored_texts_have_a_bounded_size(stack: Stack) -> None:

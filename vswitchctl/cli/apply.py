@@ -83,7 +83,7 @@ def apply(
             "--overwrite",
             help=(
                 "Apply the file even if it undoes what the web UI, the API or a command such as 'acl add' "
-                "has changed since a file was last applied."
+                "or 'rollback' has changed since a file was last applied."
             ),
         ),
     ] = False,

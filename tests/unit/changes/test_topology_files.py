@@ -261,7 +261,7 @@ def test_a_file_in_another_format_counts_even_if_it_changes_nothing(shop):
     assert shop.undone(TEXT) == []
 
 
-def test_neither_a_rollback_nor_a_generation_without_a_record_blocks(shop):
+def test_neither_an_automatic_rollback_nor_a_generation_without_a_record_blocks(shop):
     shop.apply(with_port(81))
     shop.roll_back(1)
     assert (shop.undone(with_port(81)), shop.blocking(with_port(81))) == ([3], [])

@@ -416,8 +416,8 @@ class UndoneGeneration(View):
     needs_overwrite: bool = Field(
         False,
         description=(
-            "True if the change came from the web UI, the API or a command such as `acl add`. An apply then "
-            "needs the parameter `overwrite`."
+            "True if the change came from the web UI, the API or a command such as `acl add` or "
+            "`rollback`. An apply then needs the parameter `overwrite`."
         ),
     )
 
