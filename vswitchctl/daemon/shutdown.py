@@ -30,7 +30,7 @@ def delay_stop_at_shutdown(hand_over: Callable[[], None]) -> None:
 
     def hand_over_and_stop(number: int) -> None:
         try:
-            if number == signal.SIGPWR or _is_system_stopping():
+            if number == signal.SIGPWR or is_system_stopping():
                 hand_over()
         finally:
             stop(signal.SIGTERM, None)
@@ -44,7 +44,7 @@ def delay_stop_at_shutdown(hand_over: Callable[[], None]) -> None:
         signal.signal(signal.SIGTERM, on_signal)
 
 
-def _is_system_stopping() -> bool:
+def is_system_stopping() -> bool:
     """Ask systemd for its state. See "is-system-running" in systemctl(1)."""
     try:
         result = subprocess.run(
