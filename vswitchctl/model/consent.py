@@ -16,10 +16,12 @@ NEEDS_CONSENT: Final = frozenset(
         "acls-dropped",
         "default-changed",
         "host-route-overlaps",
+        "lan-address-in-use",
         "lan-cut-off",
         "no-working-path",
         "vm-disconnected",
         "vm-mtu-changes",
+        "vm-rejoins",
         "vm-renumbered",
     }
 )
@@ -99,6 +101,7 @@ HARMLESS: Final = frozenset(
         # The answer is incomplete.
         "history-unreachable",
         "host-unreachable",
+        "lan-not-asked",
         "redundancy-unknown",
         "switch-unchecked",
         "switch-unreachable",

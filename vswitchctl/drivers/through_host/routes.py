@@ -355,12 +355,17 @@ class RoutingEvents:
 
 
 def _device_indexes(fields: Mapping[int, bytes]) -> Iterator[int]:
+    return (index for index, _ in _hops(fields))
+
+
+def _hops(fields: Mapping[int, bytes]) -> Iterator[tuple[int, Mapping[int, bytes]]]:
+    """Yield the ifindex and the attributes of each path of a route."""
     if RTA_OIF in fields:
-        yield _U32.unpack(fields[RTA_OIF])[0]
+        yield _U32.unpack(fields[RTA_OIF])[0], fields
     hops = fields.get(RTA_MULTIPATH, b"")
     while hops:
         length, _, _, index = NEXT_HOP.unpack_from(hops)
-        yield index
+        yield index, attributes(hops[:length], NEXT_HOP.size)
         padded_length = (length + 3) & ~3  # Each hop is padded to a multiple of 4 bytes.
         hops = hops[padded_length:]
 
@@ -436,3 +441,23 @@ def _proxy_request(kind: int, flags: int, index: int, address: Address) -> bytes
 
 def dump_request(kind: int, selector: bytes) -> bytes:
     return HEADER.pack(HEADER.size + len(selector), kind, NLM_F_REQUEST | NLM_F_DUMP, 0, 0) + selector
+
+
+def list_next_hops() -> set[NextHop]:
+    """Return the gateways of the routes in all tables, except for vswitchctl's own routes."""
+    names = dict(socket.if_nameindex())
+    hops = set()
+    for family in FAMILIES.values():
+        for body in _dump_affordable_routes(family):
+            header = _parse_header(body)
+            if header.family != family or header.protocol == PROTOCOL:
+                continue
+            for index, gateway in _gateways(attributes(body, RTMSG.size)):
+                hops.add(NextHop(names.get(index, ""), str(ip_address(gateway))))
+    return hops
+
+
+def _gateways(fields: Mapping[int, bytes]) -> Iterator[tuple[int, bytes]]:
+    for index, of_hop in _hops(fields):
+        if RTA_GATEWAY in of_hop:
+            yield index, of_hop[RTA_GATEWAY]

@@ -38,7 +38,7 @@ MAX_FRAME_BYTES: Final = 128
 MAX_BUFFER_BYTES: Final = 8 << 20
 """The size of the socket's receive buffer, which holds the replies of several thousand VMs."""
 
-_FILTER: Final = bpf.assemble(
+DISCOVERY_FILTER: Final = bpf.assemble(
     [
         Instruction(bpf.LOAD_WORD, bpf.PACKET_TYPE),
         Instruction(bpf.IF_EQUAL, socket.PACKET_OUTGOING, then="ignore"),
@@ -65,7 +65,7 @@ class TapSocket:
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
         try:
-            bpf.attach(self._socket, _FILTER)
+            bpf.attach(self._socket, DISCOVERY_FILTER)
             # Probes bypass the device's qdisc, so that a rate limit cannot delay them.
             self._socket.setsockopt(SOL_PACKET, _PACKET_QDISC_BYPASS, 1)
             set_buffer(self._socket, socket.SO_RCVBUF, MAX_BUFFER_BYTES)
