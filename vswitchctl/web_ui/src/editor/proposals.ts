@@ -1,6 +1,7 @@
 /** Plan a change, and carry it out only if the topology is still as the user has seen it. */
 
-import { api, body, type Schemas } from "../api/client";
+import { api, ApiError, body, type Schemas } from "../api/client";
+import { asSentence } from "../format";
 import { isOperator } from "../state/session";
 import {
   type AppliedFile,
@@ -19,6 +20,12 @@ import {
 const APPLY_TIMEOUT = 35;
 const MAX_LISTED_ERRORS = 10;
 
+/** A harm that the user must tick before the change can be applied. */
+export interface Harm {
+  label: string;
+  texts: string[];
+}
+
 export interface Proposal {
   plan: Schemas["PlanView"];
   before?: AppliedFile;
@@ -26,6 +33,7 @@ export interface Proposal {
   /** Whether the daemon has written the whole text, which the user therefore need not read. */
   isGenerated?: boolean;
   warnings: string[];
+  harms?: Harm[];
   /** The notes about declarations of the new text that have no effect. */
   notes?: Finding[];
   /** Whether an earlier change still waits for its confirmation, so that this one needs a timer too. */
@@ -72,6 +80,27 @@ function refuseIfChanged(base: AppliedFile, current: AppliedFile | undefined) {
   );
 }
 
+/** Group the warnings that need consent by their code. Each value accepts those warnings and no others. */
+function listHarms(plan: Schemas["PlanView"]) {
+  const harmful = plan.warnings
+    .map((text, index) => ({ text, ...plan.warning_details?.[index] }))
+    .filter(({ consent }) => consent);
+  return [...Map.groupBy(harmful, ({ code }) => code)].map(([code, warnings]) => ({
+    label: `Accept this harm (${code})`,
+    texts: warnings.map(({ text }) => text),
+    value: `${code}:${warnings.map(({ consent }) => consent?.split(":")[1]).join(".")}`,
+  }));
+}
+
+/** The daemon's refusal names an option of the command line, so say what to do here instead. */
+function explainNewHarm(error: unknown): never {
+  const harms = error instanceof ApiError ? error.findings.filter(({ consent }) => consent) : [];
+  if (!harms.length) throw error;
+  const texts = harms.map(({ message }) => asSentence(String(message)));
+  const reason = "Nothing was applied, because the change now has a harm that this review did not show.";
+  throw new Error([reason, ...texts, "Close this dialog, and review the change again."].join("\n"));
+}
+
 /** Plan a new text. `base` is the applied file from which the text was derived. */
 export async function proposeText(after: TextFile, base?: AppliedFile): Promise<Proposal> {
   const { document, findings } = await checkText(after);
@@ -101,20 +130,31 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   const { isYaml, headers, ...content } = asBody(document, after);
   if (!isYaml) warnings.push("Only YAML files are stored with their text, so this file's comments are not.");
 
+  const harms = listHarms(plan);
+
   async function commit(confirm?: number) {
     if (before) refuseIfChanged(before, await loadFile(name));
     const params = {
       path: { name },
-      query: { wait: APPLY_TIMEOUT, confirm, file: after.file, edited: true },
+      query: {
+        wait: APPLY_TIMEOUT,
+        confirm,
+        file: after.file,
+        edited: true,
+        accept: harms.map(({ value }) => value),
+      },
     };
     const conditional = { ...headers, ...precondition(plan.generation) };
-    return body(api.PUT("/topologies/{name}", { params, headers: conditional, ...content }));
+    return body(api.PUT("/topologies/{name}", { params, headers: conditional, ...content })).catch(
+      explainNewHarm,
+    );
   }
   return {
     plan,
     before,
     after: isYaml ? after : undefined,
     warnings,
+    harms,
     notes: findings.filter(isNote),
     needsTimer: unconfirmed.length > 0,
     commit,
@@ -124,10 +164,13 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
 /** Plan a file from the user's computer, and name the changes since the last applied file that it would undo. */
 export async function proposeOwnFile(after: TextFile, base?: AppliedFile): Promise<Proposal> {
   const proposal = await proposeText(after, base);
-  const undone = (proposal.plan.undone ?? []).map(
-    (change) => `${nameGeneration(change)} would be undone: ${change.summary}.`,
-  );
-  return { ...proposal, warnings: [...undone, ...proposal.warnings] };
+  const describe = (needsOverwrite: boolean) =>
+    (proposal.plan.undone ?? [])
+      .filter((change) => !!change.needs_overwrite === needsOverwrite)
+      .map((change) => `${nameGeneration(change)} would be undone: ${change.summary}.`);
+  const texts = describe(true);
+  if (texts.length) proposal.harms?.push({ label: "Undo these changes", texts });
+  return { ...proposal, warnings: [...describe(false), ...proposal.warnings] };
 }
 
 export async function proposeStarter({

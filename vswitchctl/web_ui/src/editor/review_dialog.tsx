@@ -2,8 +2,8 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Schemas } from "../api/client";
-import { Dialog, Loading, Notice } from "../components";
-import { count } from "../format";
+import { Dialog, Loading, Notice, SimilarWarnings } from "../components";
+import { asSentence, count } from "../format";
 import { refresh, revision, useQuery } from "../state/resource";
 import { isOperator } from "../state/session";
 import { Confirmation } from "./confirmation";
@@ -12,7 +12,7 @@ import { describeError, Failure, useTask, Warnings } from "./feedback";
 import { baseName, loadHistory } from "./files";
 import { unseenFailure } from "./open_dialog";
 import { PlanSummary } from "./plan_summary";
-import { nameGeneration, type Proposal, proposeUndo } from "./proposals";
+import { type Harm, nameGeneration, type Proposal, proposeUndo } from "./proposals";
 
 const TIMER_MINUTES = [1, 5, 15];
 const DEFAULT_TIMER_MINUTES = 5;
@@ -34,6 +34,7 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
   const rollbackTo = proposal?.rollbackTo;
   const [minutes, setMinutes] = useState(DEFAULT_TIMER_MINUTES);
   const [operation, setOperation] = useState<Schemas["OperationView"]>();
+  const [accepted, setAccepted] = useState<Harm[]>([]);
   const task = useTask();
   const isOpen = useRef(true);
   useEffect(() => () => (isOpen.current = false), []);
@@ -56,6 +57,10 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
   }
   const applyLabel = rollbackTo ? `Roll back to generation ${rollbackTo}` : "Apply";
   const canApply = proposal && isOperator.value;
+  const harms = proposal?.harms ?? [];
+  const lacksConsent = harms.some((harm) => !accepted.includes(harm));
+  const toggle = (harm: Harm) =>
+    setAccepted(accepted.includes(harm) ? accepted.filter((other) => other !== harm) : [...accepted, harm]);
   const footer = (
     <>
       {canApply && !rollbackTo && (
@@ -79,7 +84,8 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
       {canApply && (
         <button
           class={rollbackTo ? "danger" : "primary"}
-          disabled={task.isBusy}
+          disabled={task.isBusy || lacksConsent}
+          title={lacksConsent ? "First tick each harm at the top of this dialog." : undefined}
           onClick={() => task.run(() => apply(proposal))}
         >
           {task.isBusy ? "Applying …" : applyLabel}
@@ -95,6 +101,9 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
             <Failure error={error || task.error} />
           </div>
         )}
+        {harms.map((harm) => (
+          <HarmNotice harm={harm} isAccepted={accepted.includes(harm)} onToggle={() => toggle(harm)} />
+        ))}
         {proposal ? <Details proposal={proposal} warnings={warnings} /> : !error && <Loading />}
       </div>
     </Dialog>
@@ -120,11 +129,28 @@ export function UndoDialog({
   );
 }
 
+function HarmNotice({ harm, isAccepted, onToggle }: { harm: Harm; isAccepted: boolean; onToggle(): void }) {
+  const [first, ...others] = harm.texts.map(asSentence);
+  return (
+    <Notice tone="bad">
+      {first}
+      <SimilarWarnings texts={others} />
+      {isOperator.value && (
+        <label class="review-choice review-consent">
+          <input type="checkbox" checked={isAccepted} onChange={onToggle} />
+          {harm.label}
+        </label>
+      )}
+    </Notice>
+  );
+}
+
 function Details({ proposal, warnings }: { proposal: Proposal; warnings: string[] }) {
   const { plan, before, after } = proposal;
   // A proposal has its own warning of a running timer, and those of a checked text with their lines.
   const planWarnings = plan.warnings
     .map((text, index) => ({ text, ...plan.warning_details?.[index] }))
+    .filter(({ consent }) => !consent)
     .filter(({ code, in_document }) => code !== "unconfirmed" && !(in_document && proposal.notes));
   // The code "validation" covers many kinds, and a warning without an object is about the whole change.
   const kinds = Map.groupBy(planWarnings, ({ code, entity, text }) =>
