@@ -23,20 +23,39 @@ from vswitchctl.model.views.warnings import WarningView
 _PLAN_QUESTION: Final = PeerRequest(f"{PREFIX}/topologies:plan", seconds=PEER_REPLY_TIMEOUT)
 
 
+_UNKNOWN_CODES: Final = frozenset({"host-unreachable", "lan-not-asked"})
+"""These warnings say that a harm could not be looked for."""
+
+_RELEVANT_CODES: Final = NEEDS_CONSENT | _UNKNOWN_CODES
+
+
 def ask_other_hosts(peers: Peers, review: Review) -> Iterator[WarningView]:
-    """Yield the warnings of the other hosts that a write puts at risk."""
+    """Begin to ask the other hosts that a write puts at risk. The result waits for their warnings."""
     hosts = review.other_hosts()
     if not hosts:
-        return
+        return iter(())
     change = review.change
     document = TopologyDocument(topology=change.declared.topology)
     request = PlanRequest(lambda: Proposal(change.before, change.declared, change.after, kept=()))
-    silent = set(hosts)
-    for host, reply in PeerPlans(peers, _PLAN_QUESTION, hosts, document, request).results().items():
-        if not isinstance(reply, VswitchctlError):
+    return _collect(PeerPlans(peers, _PLAN_QUESTION, hosts, document, request), peers, review)
+
+
+def _collect(plans: PeerPlans, peers: Peers, review: Review) -> Iterator[WarningView]:
+    silent = review.other_hosts()
+    older = _older_hosts(peers, silent)
+    for host, reply in plans.results().items():
+        if isinstance(reply, VswitchctlError):
+            message = f"it is unknown whether the change harms anything on host '{host}': {reply.message}"
+            yield WarningView(code="host-unreachable", message=message)
+        else:
             silent.remove(host)
-            yield from reply[0].located(host).warning_details
-    yield from review.assume(silent | _older_hosts(peers, hosts))
+            warnings = reply[0].located(host).warning_details
+            yield from (warning for warning in warnings if warning.code in _RELEVANT_CODES)
+    yield from review.assume(silent | older)
+
+
+def list_unchecked(warnings: Iterable[WarningView]) -> tuple[str, ...]:
+    return tuple(f"warning: {warning}" for warning in warnings if warning.code in _UNKNOWN_CODES)
 
 
 def with_consent(plan: PlanView, request: Request, host: Host, asked: ChangeRequest) -> PlanView:

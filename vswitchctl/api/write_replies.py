@@ -13,7 +13,7 @@ from fastapi import Depends, Query, Request, Response
 
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.fan_out import peers_of
-from vswitchctl.api.harms import ask_other_hosts
+from vswitchctl.api.harms import ask_other_hosts, list_unchecked
 from vswitchctl.api.host import Host
 from vswitchctl.api.middleware.conditional import Condition, ConditionDep, CreationDep
 from vswitchctl.api.problems import operation_problem, problem_response
@@ -72,6 +72,7 @@ class Write:
         self._request = request
         self._waiting = waiting
         self._wait = wait
+        self._unchecked: tuple[str, ...] = ()
 
     def expected(self, topology: str) -> int | None:
         """Return the topology version that the client's If-Match or If-None-Match header requires.
@@ -89,7 +90,9 @@ class Write:
         """Store a user's change, unless it has a harm that is not accepted. See `TopologyWriter.apply`."""
         ask = partial(ask_other_hosts, peers_of(self._request))
         guard = HarmGuard(self.host.planner, asked, Consent(accept), ask)
-        return self.host.writer.apply(asked, guard=guard, **options)
+        operation = self.host.writer.apply(asked, guard=guard, **options)
+        self._unchecked = list_unchecked(guard.warnings)
+        return operation
 
     async def answer(self, start: Callable[[], OperationView]) -> Response:
         """Start a topology change, and return the HTTP reply.
@@ -107,7 +110,7 @@ class Write:
         if wait is not None and view.state is OperationState.FAILED:
             return problem_response(operation_problem(view), headers)
         succeeded = wait is not None and view.state is OperationState.DONE
-        findings = request_findings(self._request)
+        findings = (*request_findings(self._request), *self._unchecked)
         return Response(
             view.model_copy(update={"findings": findings, "impact": operation.impact}).model_dump_json(),
             status_code=HTTPStatus.OK if succeeded else HTTPStatus.ACCEPTED,

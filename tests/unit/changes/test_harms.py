@@ -88,6 +88,7 @@ def refused(host: PlanningHost, asked: ChangeRequest, *accept: str) -> list[str]
         pytest.param(SITE + NAMESPACE, ["vm-renumbered"], id="address for a namespace"),
         pytest.param(SITE + DECLARED, ["acls-dropped"], id="declared without ACLs"),
         pytest.param(SITE.replace(" web: {", " shop: {"), ["vm-disconnected"], id="renamed network"),
+        pytest.param(SITE.replace("true, d", "shop, d"), ["vm-disconnected"], id="renamed in libvirt"),
         pytest.param(SMALLER_UNDERLAY, ["vm-mtu-changes"], id="smaller underlay"),
         pytest.param(SITE, [], id="unchanged"),
         pytest.param(TAKEN.replace("later: 10.1.0.50", "vm1: 10.1.0.60"), [], id="its own address"),

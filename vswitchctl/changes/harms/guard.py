@@ -23,6 +23,8 @@ class HarmGuard:
     request: ChangeRequest
     consent: Consent
     ask_other_hosts: Callable[[Review], Iterable[WarningView]]
+    warnings: Sequence[WarningView] = ()
+    """What `check` has found."""
     _known: Stored | None = None
     _checked: Stored | None = None
 
@@ -34,10 +36,11 @@ class HarmGuard:
         except UserError:
             return
         self._checked = review.change.declared
-        warnings = review.mark((*review.find_here(), *self.ask_other_hosts(review)))
-        if any(warning.consent for warning in warnings):
+        elsewhere = self.ask_other_hosts(review)
+        self.warnings = review.mark((*review.find_here(), *elsewhere))
+        if any(warning.consent for warning in self.warnings):
             refuse_outdated(self.request.name, expected_generation, self._checked.generation)
-        self._require(warnings)
+        self._require(self.warnings)
 
     def check_prepared(self, basis: Basis, prepared: Prepared) -> None:
         """Raise ConsentRequired for a harm that follows from the database. A transaction asks no host."""

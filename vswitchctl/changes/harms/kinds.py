@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from vswitchctl.changes.harms.harm import Harm, PlannedChange
-from vswitchctl.changes.harms.vms import ACLS_DROPPED, VM_DISCONNECTED, VM_MTU_CHANGES, VM_RENUMBERED
+from vswitchctl.changes.harms.vms import VM_HARMS
 from vswitchctl.changes.redundancy import detour_warnings
 from vswitchctl.changes.upgrade_keys import loss_warnings
 from vswitchctl.model.views.warnings import WarningView
@@ -21,10 +21,7 @@ def _find_lost_paths(change: PlannedChange) -> Iterator[WarningView]:
 
 
 CORE_HARMS: Final = (
-    ACLS_DROPPED,
-    VM_DISCONNECTED,
-    VM_MTU_CHANGES,
-    VM_RENUMBERED,
+    *VM_HARMS,
     Harm("default-changed", _find_lost_defaults),
     Harm("no-working-path", _find_lost_paths),
 )

@@ -8,9 +8,10 @@ from vswitchctl.changes.declared.addresses import address_changes
 from vswitchctl.changes.harms.harm import Harm, PlannedChange, Risk
 from vswitchctl.changes.vm_mtus import changing_mtus
 from vswitchctl.changes.vm_protection import disconnected_vm_warnings
-from vswitchctl.compiler.vm_nics import running_nics
+from vswitchctl.compiler.vm_nics import running_nics, vm_nics
 from vswitchctl.model.concerns import concerning
-from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.interfaces import Interface, PortGroup
+from vswitchctl.model.document.networks import Network
 from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.document.topology import Topology
@@ -18,9 +19,11 @@ from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.entity_id import interface_id
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
+from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.graph.mtu import network_mtus
+from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.assigned_addresses import assignees
 from vswitchctl.topology.queries.vm_references import JoinedInterface
 
@@ -71,6 +74,51 @@ def _find_dropped_acls(change: PlannedChange) -> Iterator[WarningView]:
 
 def _untagged(node: Vm) -> Iterator[str]:
     return (mac for mac in node.nics if mac in node.interfaces)
+
+
+def _list_undeclared(change: PlannedChange) -> Iterator[Risk]:
+    """Yield each filtered NIC that leaves the file, if VMs can join its network without an ACL."""
+    before = change.before
+    if before is None or change.keeps_layout:
+        return
+    new = change.declared.topology
+    open_networks = {name for name in libvirt_names(new) if _has_open_group(new.networks[name])}
+    removed = before.declared.nodes.keys() - new.nodes.keys() if open_networks else ()
+    for name in sorted(removed):
+        node = before.declared.nodes[name]
+        if isinstance(node, Vm):
+            for mac in _untagged(node):
+                interface = node.interfaces[mac]
+                if interface.enforced_acls and interface.network in open_networks:
+                    yield Risk(_host_of(before, name), interface_id(name, mac))
+
+
+def _has_open_group(network: Network) -> bool:
+    groups = {DEFAULT_GROUP: PortGroup(), **network.portgroups}
+    return any(not group.acls for group in groups.values())
+
+
+def _find_rejoining(change: PlannedChange) -> Iterator[WarningView]:
+    """Warn about a NIC that stays connected without its ACLs, because its XML names one of our networks."""
+    if change.before is None:
+        return
+    new = change.declared.topology
+    at_risk = {risk.entity for risk in _list_undeclared(change)}
+    declared_macs = {mac for node in new.nodes.values() if isinstance(node, Vm) for mac in node.nics}
+    networks = {libvirt_name: name for name, libvirt_name in libvirt_names(new).items()}
+    for vm in vm_nics(change.before.declared, change.read_domains()):
+        network = networks.get(vm.nic.source)
+        if network is None or vm.entity not in at_risk or vm.nic.mac in declared_macs:
+            continue
+        group_name, group = find_port_group(new.networks[network], vm.nic.portgroup)
+        if group is not None and not group.acls:
+            yield WarningView(
+                code="vm-rejoins",
+                entity=vm.entity,
+                message=f"VM '{vm.domain.name}' is not disconnected, because its libvirt XML names the "
+                f"network. It joins port group '{network}/{group_name}', which allows all of its traffic",
+                remedy="give that port group an ACL, or first detach the NIC with 'virsh detach-interface'",
+            )
 
 
 def _list_renumbered(change: PlannedChange) -> Iterator[Risk]:
@@ -145,7 +193,10 @@ def _find_changing_mtus(change: PlannedChange) -> Iterator[WarningView]:
     return changing_mtus(change.before, change.after, change.read_domains(), taps)
 
 
-ACLS_DROPPED: Final = Harm("acls-dropped", _find_dropped_acls)
-VM_DISCONNECTED: Final = Harm("vm-disconnected", _find_disconnected)
-VM_MTU_CHANGES: Final = Harm("vm-mtu-changes", _find_changing_mtus, _list_lower_mtus)
-VM_RENUMBERED: Final = Harm("vm-renumbered", _find_renumbered, _list_renumbered)
+VM_HARMS: Final = (
+    Harm("acls-dropped", _find_dropped_acls),
+    Harm("vm-disconnected", _find_disconnected),
+    Harm("vm-mtu-changes", _find_changing_mtus, _list_lower_mtus),
+    Harm("vm-rejoins", _find_rejoining, _list_undeclared),
+    Harm("vm-renumbered", _find_renumbered, _list_renumbered),
+)

@@ -57,7 +57,9 @@ class OperationView(View):
         (), description="The progress of the operation on the other hosts of the topology."
     )
     findings: tuple[str, ...] = Field(
-        (), description="The warnings about the submitted document. Only the reply to the write has them."
+        (),
+        description="The warnings about the submitted document, and about harms that could not be checked. Only "
+        "the reply to the write has them.",
     )
     impact: str = Field(
         "",
