@@ -8,9 +8,11 @@ from tests.support.database.intent_server import IntentServer, unclustered_serve
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.changes.topology_files import TopologyFiles
+from vswitchctl.changes.upgrade_keys import loss_warnings
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.load import load_yaml
 
@@ -72,8 +74,13 @@ def test_edits_keep_the_key_out_of_the_rows_and_give_it_to_no_new_network(
     assert "resolvers" not in str(server.rows("Network"))
 
 
+def list_losses(asked: DocumentRequest, client: Client) -> list[WarningView]:
+    basis = client.basis("site")
+    return list(loss_warnings(basis.stored, prepare(asked, basis).after.topology))
+
+
 def test_the_users_file_ends_the_key_and_its_plan_names_the_loss(upgraded: Client, connect: Open) -> None:
-    (warning,) = prepare(request(), upgraded.basis("site")).warnings
+    (warning,) = list_losses(request(), upgraded)
     assert "no longer resolve outside names: vault" in warning.message
     upgraded.submit(request())
     upgraded.submit(request("\n\n" + FILE))  # Moved lines rewrite the last patch of the history.
@@ -86,7 +93,7 @@ def test_the_users_file_ends_the_key_and_its_plan_names_the_loss(upgraded: Clien
 
 def test_a_file_with_the_key_makes_it_the_users_own(upgraded: Client, connect: Open) -> None:
     asking = request(FILE.replace("dhcp: true", "dhcp: {resolvers: host}"))
-    assert not prepare(asking, upgraded.basis("site")).warnings
+    assert not list_losses(asking, upgraded)
     upgraded.submit(asking)
     stored = current(connect(), 3)
     assert (resolvers(stored.topology), stored.upgrade_keys) == (KEPT, ())

@@ -113,5 +113,6 @@ def test_a_vm_with_its_own_address_is_told_the_command_that_keeps_it(site: Guest
     assert (planned.returncode, "renumbers shop from 10.5.0.77" in planned.stdout) == (2, True)
     refused = site.on("hv1", *taking)
     assert "renumbers shop from 10.5.0.77" in refused.stdout
-    assert "add --yes" in refused.stderr
+    assert "add --accept vm-renumbered" in refused.stderr
+    assert "add --yes" in site.on("hv1", *taking, "--accept", "vm-renumbered").stderr
     assert nic_on(site, "hv1")["addresses"] == present

@@ -215,7 +215,7 @@ def test_an_upgrade_cuts_nothing_until_the_file_is_applied_again(
         status = words("status")
         for exposure in ("DNS queries leave", "count as that host", "can forge any source address"):
             assert exposure in status
-        plan = words("apply", str(file), "--yes", "--overwrite")
+        plan = words("apply", str(file), "--yes", "--overwrite", "--accept", "default-changed")
         for loss in ("no longer resolve", "can no longer use these host ports", "can no longer send from"):
             assert loss in plan
         assert "earlier release" not in words("status")

@@ -54,9 +54,9 @@ nodes:
 
 @pytest.fixture
 def apply(stack, tmp_path):
-    def apply_text(text=ROUTER):
+    def apply_text(text=ROUTER, *options):
         (tmp_path / "t.yaml").write_text(text)
-        result = stack.call("apply", str(tmp_path / "t.yaml"), "--yes")
+        result = stack.call("apply", str(tmp_path / "t.yaml"), "--yes", *options)
         return result.returncode, " ".join((result.stdout + result.stderr).split())
 
     with used_host():
@@ -217,10 +217,12 @@ def test_a_saved_ruleset_loads_and_its_stale_copy_changes_nothing(stack, apply, 
     ],
     ids=["wider", "equal", "ipv6", "transit", "narrower", "floating"],
 )
-def test_a_prefix_behind_a_route_of_the_host_causes_a_warning(stack, apply, text, route):
+def test_a_prefix_behind_a_route_of_the_host_needs_consent(stack, apply, text, route):
     named = f"overlaps the host's route to {route.split()[0]} through eth1"
     with added(f"route add {route}"):
         code, output = apply(text)
+        assert code == 1 and "add --accept host-route-overlaps" in output, output
+        code, output = apply(text, "--accept", "host-route-overlaps")
         assert code == 0 and named in output, output
         (finding,) = route_findings(stack)
         assert named in finding["found"]

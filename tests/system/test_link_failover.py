@@ -221,8 +221,9 @@ def test_the_plan_warns_before_the_detour_of_a_held_link_is_removed(stack, tmp_p
     file.write_text(json.dumps(fabric(leaf_spine("patch")[:2], LEAVES)))
     codes = [warning["code"] for warning in stack.json("plan", str(file), code=2)["warning_details"]]
     assert codes == ["no-working-path", "redundancy-removed"]
+    assert "add --accept no-working-path" in stack.call("apply", str(file), "--yes").stderr
     assert pings("at-l1", FAR)
-    applied = stack.call("apply", str(file), "--yes")
+    applied = stack.call("apply", str(file), "--yes", "--accept", "no-working-path")
     assert "the change cuts traffic" in applied.stdout + applied.stderr
     assert is_cut()
 

@@ -344,7 +344,7 @@ def test_two_lans_are_connected_unless_an_acl_would_have_to_judge_them(site: Sta
             )
         )
         assert "the LAN of network shop" in site.call("plan", str(file), "--impact").stdout
-        site.apply(file)
+        site.apply(file, accept="lan-cut-off")
         with packet_socket("nas", "eth0") as at_nas, packet_socket("till", "eth0") as at_till:
             for nas, till, free in zip(NAS, TILL, FREE, strict=True):
                 send_datagram(nas, "till")

@@ -44,9 +44,9 @@ acls:
 def test_traces_follow_the_packets_of_a_lan(stack: Stack, tmp_path: Path) -> None:
     file = tmp_path / "lans.yaml"
 
-    def apply(text: str) -> None:
+    def apply(text: str, *options: str) -> None:
         file.write_text(text)
-        stack.cli("apply", str(file), "--yes")
+        stack.cli("apply", str(file), "--yes", *options)
 
     def trace(source: str, to: str, code: int = 0) -> str:
         return stack.json("trace", source, to, "--tcp", "80", code=code)["sentence"]
@@ -70,7 +70,7 @@ def test_traces_follow_the_packets_of_a_lan(stack: Stack, tmp_path: Path) -> Non
             assert "network 'office' lose NAT" in " ".join((plan.stdout + plan.stderr).split())
             losses = [line for line in plan.stdout.splitlines() if " lost " in line]
             assert "the LAN of network office" in losses[0] and "tcp 25" not in losses[0], losses
-            apply(filtered)
+            apply(filtered, "--accept", "lan-cut-off")
             assert ask("nas", FAR, 80, patience=SILENCE) == "silence"
             assert "the reply does not come back" in trace(NAS, FAR, code=2)
 

@@ -185,7 +185,7 @@ def test_a_vm_that_loses_its_network_is_reported_and_comes_back(
     until(lambda: host.pings(own), "the VM replies")
 
     groups = TOPOLOGY[TOPOLOGY.index("    libvirt: true") : TOPOLOGY.index("  apart:")]
-    stack.apply_text(TOPOLOGY.replace(groups, ""))
+    stack.apply_text(TOPOLOGY.replace(groups, ""), accept="vm-disconnected")
     until(lambda: not host.pings(own), "the VM is cut off")
     assert "is disconnected" in stack.cli("status", code=1)
     stack.cli("rollback", "site", "--yes")
@@ -194,7 +194,7 @@ def test_a_vm_that_loses_its_network_is_reported_and_comes_back(
     mistake = tmp_path / "mistake.yaml"
     mistake.write_text(TOPOLOGY.replace("10.1.0.", "10.11.0."))
     assert f"renumbers a2 from {own} to 10.11.0." in stack.cli(
-        "apply", str(mistake), "--yes", "--confirm", "5"
+        "apply", str(mistake), "--yes", "--overwrite", "--confirm", "5"
     )
     until(lambda: address(stack, "a2", B) != own, "the VM is renumbered")
     until(lambda: host.pings(own), "the VM replies after the unconfirmed change has been undone")

@@ -40,6 +40,11 @@ OURS = (
 )
 
 
+def accepting(codes: str) -> list[str]:
+    """Return the options that accept the harms with these codes, which are separated by spaces."""
+    return [f"--accept={code}" for code in codes.split()]
+
+
 class Stack:
     """The embedded default. `cli` is the command as typed; `vsctl` and `ofctl` are witnesses."""
 
@@ -68,9 +73,7 @@ class Stack:
         return json.loads(self.cli(*arguments, "--json", code=code))
 
     def apply(self, file: Path, accept: str = "") -> None:
-        """Apply a file. `accept` has the codes of its harms, separated by spaces."""
-        options = [f"--accept={code}" for code in accept.split()]
-        self.cli("apply", str(file), "--yes", "--overwrite", *options)
+        self.cli("apply", str(file), "--yes", "--overwrite", *accepting(accept))
 
     def vsctl(self, *arguments: str, check: bool = True) -> str:
         return run(

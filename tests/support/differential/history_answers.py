@@ -137,7 +137,7 @@ class RandomHistory:
     def _apply(self) -> list[Packet]:
         document = copy.deepcopy(self._generator.document)
         self._file.write_text(json.dumps(document, indent=1))
-        self._stack.apply(self._file)
+        self._stack.apply(self._file, accept="lan-cut-off")  # A random ACL may be the first beside a LAN.
         places = list_places(document)
         forget_neighbours({place.namespace for place in places if place.is_outside})
         former = {packet for packet in self._answered if packet.source in places}

@@ -204,7 +204,7 @@ class Trial:
         return list(list_packets(self._document, self._protocol, self._former))
 
     def _apply(self, list_waiting: Callable[[Fates], set[Place]] = lambda _: set()) -> None:
-        self._stack.apply(self._file)
+        self._stack.apply(self._file, accept="lan-cut-off")  # A random ACL may be the first beside a LAN.
         wait_for_controller(self._stack, self._document)
         forget_neighbours({place.namespace for place in list_places(self._document) if place.is_outside})
         self._answers = AssertionAnswers(self._document, self._protocol)
@@ -238,4 +238,4 @@ class Trial:
         self.tally.step = f"seed {self._seed}, {step}\n{json.dumps(document)}"
         file = self._file.with_stem("annex")
         file.write_text(json.dumps(document))
-        self._stack.apply(file)
+        self._stack.apply(file, accept="lan-cut-off")

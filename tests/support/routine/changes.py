@@ -27,7 +27,7 @@ def plan(site: Site, after: Layout) -> list[dict]:
 
 
 def _put(site: Site, document: dict, query: str) -> int:
-    reply = site.any_host().request(
+    reply = site.any_host().request_with_consent(
         "PUT", f"/topologies/{TOPOLOGY}?overwrite=true&{query}", yaml.safe_dump(document)
     )
     assert reply.status in (200, 202), reply.body

@@ -63,6 +63,14 @@ class Host:
     def namespace(self, name: str) -> Path:
         return self.path(f"/run/netns/{name}")
 
+    def request_with_consent(self, method: str, path: str, body=None, headers=None) -> Reply:
+        """Send a write, and repeat it with consent for exactly the harms for which it is refused."""
+        reply = self.request(method, path, body, headers)
+        if reply.status != 409 or not reply.body["type"].endswith(":consent-required"):
+            return reply
+        consent = "".join(f"&accept={harm['consent']}" for harm in reply.body["findings"])
+        return self.request(method, path + consent, body, headers)
+
     def request(self, method: str, path: str, body=None, headers=None, timeout: float = PATIENCE) -> Reply:
         """Send a request to the host's daemon. A body that is a string is sent as YAML."""
         is_yaml = isinstance(body, str)

@@ -2,6 +2,7 @@
 
 import copy
 import json
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -101,7 +102,7 @@ class Write:
         if self.kind == "nodes" and body:
             link = take_link(self.name, body)
             body = {"node": body, "links": [link]}
-        return host.request(
+        return host.request_with_consent(
             method, path + query, body, {"If-Match": f'"{self.if_match}"'} if self.if_match else {}
         )
 
@@ -116,6 +117,10 @@ class Write:
         else:
             arguments = self.kind.removesuffix("s"), "set", self.topology, self.name, str(file)
         done = host.lab.on(host.name, "vswitchctl", *arguments, "--json", "--no-wait")
+        if consent := re.findall(r"--accept [a-z-]+", done.stderr) if done.returncode else ():
+            done = host.lab.on(
+                host.name, "vswitchctl", *arguments, "--json", "--no-wait", *" ".join(consent).split()
+            )
         return Reply(NO_REPLY, done.stderr) if done.returncode else Reply(202, json.loads(done.stdout))
 
     def _body(self) -> str | dict | list | None:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.daemon import forked
-from tests.support.daemon.stack import Stack
+from tests.support.daemon.stack import Stack, accepting
 from tests.support.diagnostics import noted_on_failure
 from tests.support.paths import ROOT
 from tests.support.switch.instances import unique
@@ -166,10 +166,10 @@ class HypervisorStack(Stack):
     def call(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return forked.run(arguments, self.env, ROOT, timeout=scaled(180), place=self.host.machine.pid)
 
-    def apply_text(self, text: str, code: int = 0) -> str:
+    def apply_text(self, text: str, code: int = 0, accept: str = "") -> str:
         file = self.host.directory / "topology.yaml"
         file.write_text(text)
-        return self.cli("apply", str(file), "--yes", "--overwrite", code=code)
+        return self.cli("apply", str(file), "--yes", "--overwrite", *accepting(accept), code=code)
 
     def entity(self, topology: str, entity: str) -> tuple[str, str]:
         """(status, reason) of an entity."""
