@@ -107,11 +107,9 @@ def _list_risks(change: PlannedChange) -> Iterator[Risk]:
         yield Risk(claim.lan.host, Section.NETWORKS.id(claim.network), claim.address)
 
 
-def _find_own_macs(stored: Stored | None) -> set[str]:
-    """Return the MAC addresses with which the present topology answers, also from its other hosts."""
-    if stored is None:
-        return set()
-    topology = stored.topology
+def _find_own_macs(change: PlannedChange) -> set[str]:
+    """Return the MAC addresses with which the topology answers, even on a host that has missed a destroy."""
+    topology = (change.before or change.declared).topology
     macs = set(map(topology.endpoint_mac, topology.endpoints()))
     for network in topology.networks:
         macs |= {topology.gateway_mac(network), topology.service_mac(network), topology.nat_host_mac(network)}
@@ -126,7 +124,7 @@ def _find_used_addresses(change: PlannedChange) -> Iterator[WarningView]:
     obstacles = {lan: _find_obstacle(lan) for lan in {claim.lan for claim in claims}}
     questions = {claim.question for claim in claims if not obstacles[claim.lan]}
     try:
-        holders = find_holders(questions, _find_own_macs(change.before)) if questions else {}
+        holders = find_holders(questions, _find_own_macs(change)) if questions else {}
     except OSError as error:
         holders = {}
         obstacles = {lan: obstacle or f"the probe failed: {error}" for lan, obstacle in obstacles.items()}
