@@ -58,8 +58,8 @@ class OperationView(View):
     )
     findings: tuple[str, ...] = Field(
         (),
-        description="The warnings about the submitted document, and about harms that could not be checked. Only "
-        "the reply to the write has them.",
+        description="The warnings about the submitted document, and about harms that could not be checked. "
+        "Only the reply to the write has them.",
     )
     impact: str = Field(
         "",
