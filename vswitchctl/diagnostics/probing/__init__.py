@@ -41,7 +41,9 @@ The SYN-ACK reaches the source, whose reset shows which next hop it really uses.
 goes elsewhere, the host sends its own, as it does after silence. Conntrack entries are left to expire,
 because deleting them could hit an open connection with the same ports.
 
-Other hosts ----------- The daemon that gets the request asks the host of the last port to watch, the host of
-the source to send, and the first of them for its report. Each step needs a grant
-(`intent/reports/migration_grants.py`). A watch that is not collected ends by a timer.
+Other hosts
+-----------
+The daemon that gets the request asks the host of the last port to watch, the host of the source to send, and
+the first of them for its report. Each step needs a grant (`intent/reports/migration_grants.py`). A watch that
+is not collected ends by a timer.
 """

@@ -5,7 +5,8 @@ that a conntrack entry can outlive its rule or its interface, and can be lost wh
 open.
 
 Each interface with ACLs has its own conntrack zone, whose number is claimed in the database, because all
-bridges of a datapath share one table.
+bridges of a datapath share one table. An endpoint behind a Linux bridge can have no ACL, because its packets
+to a neighbour on that bridge never reach the switch.
 
 The reasons are beside the code:
 - `openflow_apps/acl/__init__.py` explains the flows of the rules, and `openflow_apps/acl/unfiltered.py` the

@@ -5,7 +5,8 @@ namespace. They all take their data from the topology, so the hosts give the sam
 lease database. With `dhcp-authoritative`, each confirms the leases that another has granted.
 
 The *keeper* (`drivers/dnsmasq/keeper.py`) outlives the daemon. It restarts dnsmasq, relays its DNS queries
-and runs the DHCPv6 proxy.
+and runs the DHCPv6 proxy. Leases and names therefore work while the daemon is stopped, which replies to
+packet-ins would not.
 
 Service traffic stays on the bridge
 -----------------------------------

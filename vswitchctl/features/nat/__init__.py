@@ -2,7 +2,8 @@
 
 Conntrack translates packets inside the switch, so traces, counters and transferred connections include the
 translation. Each router has its own zone, because tenants with the same addresses can open identical
-connections.
+connections. Only IPv4 is translated, because a site has enough IPv6 addresses to route them, and an outside
+address is answered, learned and announced only by ARP.
 
 An outside network acts as a separate router, so several tenants can share its uplink and gateway, and a
 packet between two outside addresses is translated twice, which gives hairpin NAT. The receiver's denials are

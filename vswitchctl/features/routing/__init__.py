@@ -1,7 +1,7 @@
 """Distributed routing: gateways, routes, next hops and virtual IPs.
 
 A router is a set of flows on every bridge, so that routed traffic needs neither a central host nor the
-daemon.
+daemon. Its routes are static, because a plan and an assertion can judge only the routes that the file has.
 
 A packet is routed only on the *ingress bridge*, at which it enters, so every network of a router needs a
 unicast path from each bridge on which any of them has an endpoint. These paths do not extend the broadcast

@@ -2,6 +2,7 @@
 
 Encrypted tunnels are ordinary VXLAN or Geneve tunnels between loopback addresses that the hosts route through
 WireGuard. A topology cannot mix them with plain tunnels, because a failover may move traffic to any tunnel.
+Unlike IPsec, WireGuard needs no further daemon for its handshakes, so the hosts only exchange public keys.
 
 The device
 ----------
