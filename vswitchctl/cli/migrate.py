@@ -140,8 +140,9 @@ Force = Annotated[
     typer.Option(
         "--force",
         help=(
-            "Migrate even to a host that is in maintenance, that only an unconfirmed change has added, or on "
-            "which the VM would lose a network, or if that lowers the MTU of running VMs."
+            "Migrate even to a host that is in maintenance or does not reply, that only an unconfirmed "
+            "change has added, or on which the VM would lose a network, or if that lowers the MTU of running "
+            "VMs."
         ),
     ),
 ]

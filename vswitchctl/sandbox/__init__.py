@@ -11,6 +11,8 @@ and its empty mount point stays on the host.
 Init keeps one thread in the host's network, to relay the ports of the web UI and of apps. Because an app's
 routes have no authentication, the relay accepts only a client whose socket belongs to the same user.
 
+`programs.py` explains how Mininet runs here unedited, and `start.py` how the first commands wait.
+
 Only init needs the AppArmor profile. The first session starts the daemon, so that no program inherits it. The
 package does not activate the profile, because that would weaken every Ubuntu host, including those without
 labs.

@@ -18,7 +18,8 @@ Router advertisements
 ---------------------
 dnsmasq sends the router advertisements, so IPv6 endpoints take its link-local address for their default
 router. The switch therefore passes a packet to the gateway if it has the service's MAC address but is not
-meant for it. In a network without an IPv6 gateway, the advertisements offer no default route.
+meant for it. In a network without an IPv6 gateway, the advertisements offer no default route. They offer
+no SLAAC, because port security and the rules that name a VM must know each of its addresses.
 
 Protection
 ----------

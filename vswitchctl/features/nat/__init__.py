@@ -10,6 +10,9 @@ packet between two outside addresses is translated twice, which gives hairpin NA
 applied between the two translations. A host that passes a packet on to the translating host lowers its TTL,
 because the two may disagree.
 
+An inside address always gets the same address of a pool, because a server may expect all connections of one
+client from one address (RFC 4787, REQ-2).
+
 This NAT (docs/reference/nat.md) departs from RFC 4787 and RFC 5382 in several ways. Ports can be overloaded
 and can change their parity, filtering depends on both address and port, and a TFTP helper is enabled. The UDP
 timeout is below the recommended 5 minutes, and an opening or closing TCP connection can expire before the

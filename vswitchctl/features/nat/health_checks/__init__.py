@@ -22,8 +22,9 @@ The path of a probe
 A probe uses the gateway's IP address, so the network needs no spare one. Because every bridge has that
 gateway, the probe carries the number of its bridge in its source port and MAC address.
 
-Probes and replies bypass conntrack, ACLs and audit mode, but not port security or rate limits. The tables
-check_from and check_to therefore confine them to the checked ports and the probe namespaces.
+Probes and replies bypass conntrack, ACLs and audit mode, because a target's rules admit its clients and need
+not admit its gateway. The tables check_from and check_to therefore confine them to the checked ports and the
+probe namespaces. Port security and rate limits still apply.
 
 Each possible holder of a virtual IP gets a copy of the probe, so the check does not depend on what the router
 has learned.
