@@ -1,4 +1,12 @@
-"""Send the probes whose source is on this host, and watch this host's ports for other probes."""
+"""Send the probes whose source is on this host, and watch this host's ports for other probes.
+
+A probe between two hosts has three steps. Its *near* side is the port of its source, and its *far* side is
+the last port on its path:
+
+    1. watch    the far host opens a `Watch` on the devices of the far port
+    2. send     the near host injects the packet, and watches the near port for the answer
+    3. collect  the far host closes its watch, and reports what it has seen
+"""
 
 import threading
 import time
@@ -52,12 +60,15 @@ class LocalProbes:
             return PortReport()
         if step.action == "collect":
             return self._collect(step.token)
-        # The timer ends the watch if the host that has asked for it fails.
-        timer = threading.Timer(limit_duration(step.plan), self._collect, (step.token,))
-        timer.daemon = True
-        self._watches[step.token] = self._watch(step.plan.topology, step.plan.far, step.token), timer
-        timer.start()
+        self._begin_watch(step.plan, step.plan.far, step.token)
         return PortReport()
+
+    def _begin_watch(self, plan: ProbePlan, far: ProbeSide, token: int) -> None:
+        # The timer ends the watch if the host that has asked for it fails.
+        timer = threading.Timer(limit_duration(plan), self._collect, (token,))
+        timer.daemon = True
+        self._watches[token] = self._watch(plan.topology, far, token), timer
+        timer.start()
 
     def _collect(self, token: int) -> PortReport:
         running = self._watches.pop(token, None)
@@ -86,41 +97,61 @@ class LocalProbes:
     def _watch(self, topology: str, side: ProbeSide, token: int) -> Watch:
         names = self._read_names()
         node = names.topology(topology).topology.nodes.get(side.end.partition(":")[0])
-        if isinstance(node, Vm) and self._loop.domains is not None:
-            for vm in self._loop.domains.read().domains:
-                if node.domain in (vm.name, vm.uuid) and vm.runs and not is_running(vm):
-                    raise UserError(f"VM {vm.name} is {vm.state}", "resume it")
-        # The VLAN interface of a namespace has a port of its own.
-        end = carrier_of(side.end) if isinstance(node, Vm) and side.end in names.vlans else side.end
-        for (bridge, port), peer in names.port_peers.items():
-            if peer == end and names.port_owners[bridge, port].topology == topology:
-                name = names.port_names[bridge, port]
-                spec = names.ports[PortKey(bridge, name)]
-                devices = (name,) if spec.type == "internal" else spec.devices(name)
-                break
-        else:  # The endpoint is behind a Linux bridge.
-            target = find_target(names.intent, f"{topology}/{end}", self._loop.host)
-            devices = target.find_device_names(self._loop)
+        end = side.end
+        if isinstance(node, Vm):
+            self._require_unpaused(node)
+            if end in names.vlans:  # Only the VLAN interface of a namespace has a device of its own.
+                end = carrier_of(end)
+        devices = self._find_devices(names, topology, end)
         if not devices and isinstance(node, Uplink):  # A patch port leads to the bridge of a bond.
             devices = tuple(node.interfaces)
-        devices += tuple(
-            names.port_names[port] for port, uplink in names.host_shares.items() if uplink == end
-        )
+        devices += _find_host_ports(names, end)
         if not devices:
             raise UserError(f"the port of {side.end} has no device on host '{self._loop.host}'")
         return Watch(devices, side.address, token)
 
+    def _require_unpaused(self, node: Vm) -> None:
+        if self._loop.domains is None:
+            return
+        for vm in self._loop.domains.read().domains:
+            if node.domain in (vm.name, vm.uuid) and vm.runs and not is_running(vm):
+                raise UserError(f"VM {vm.name} is {vm.state}", "resume it")
+
+    def _find_devices(self, names: HostNames, topology: str, end: str) -> tuple[str, ...]:
+        """Return the devices of the switch port that leads to an endpoint or an uplink."""
+        for (bridge, port), peer in names.port_peers.items():
+            if peer == end and names.port_owners[bridge, port].topology == topology:
+                name = names.port_names[bridge, port]
+                spec = names.ports[PortKey(bridge, name)]
+                return (name,) if spec.type == "internal" else spec.devices(name)
+        # The endpoint is behind a Linux bridge.
+        target = find_target(names.intent, f"{topology}/{end}", self._loop.host)
+        return target.find_device_names(self._loop)
+
+
+def _find_host_ports(names: HostNames, end: str) -> tuple[str, ...]:
+    """Return the ports through which the host itself shares an uplink."""
+    return tuple(names.port_names[port] for port, uplink in names.host_shares.items() if uplink == end)
+
+
+def _resolve_next_hop(
+    plan: ProbePlan, sender: frames.Station, watch: Watch, inject: Callable[[bytes], None]
+) -> str:
+    """Ask for the next hop's MAC address in the name of the source. Return '' if nothing answers."""
+    source = plan.near
+    ask = frames.neighbour_solicitation if ":" in source.address else frames.arp_request
+    inject(ask(sender, ip_address(source.next_hop).packed))
+    told = watch.wait(plan.seconds, lambda seen: seen.kind == "answer" and seen.source == source.next_hop)
+    return told.source_mac if told else ""
+
 
 def _exchange(plan: ProbePlan, token: int, watch: Watch, inject: Callable[[bytes], None]) -> PortReport:
-    source, ports, next_mac = plan.near, plan.ports, plan.near.next_mac
+    """Send a SYN or an echo request, wait for its answer, and leave no connection half open."""
+    source, ports = plan.near, plan.ports
     sender = frames.Station(bytes.fromhex(source.mac.replace(":", "")), ip_address(source.address).packed)
+    next_mac = source.next_mac or _resolve_next_hop(plan, sender, watch, inject)
     if not next_mac:
-        ask = frames.neighbour_solicitation if ":" in source.address else frames.arp_request
-        inject(ask(sender, ip_address(source.next_hop).packed))
-        told = watch.wait(plan.seconds, lambda seen: seen.kind == "answer" and seen.source == source.next_hop)
-        if told is None:
-            return watch.report()
-        next_mac = told.source_mac
+        return watch.report()
     receiver = frames.Station(bytes.fromhex(next_mac.replace(":", "")), ip_address(source.peer).packed)
     if ports is None:
         probe = frames.echo_frame(sender, receiver, token, plan.size)

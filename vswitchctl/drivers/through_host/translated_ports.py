@@ -1,8 +1,11 @@
-"""List what the host's firewall already forwards, and where to."""
+"""List what the host's firewall already forwards, and where to.
 
-import re
+`foreign_nat/` reads the rules of nftables and iptables into a common form, and finds those that a packet can
+reach. A rule's `wanted` and `unwanted` values are its conditions, such as {'tcp dport': [80, 443]}.
+"""
+
 from collections.abc import Collection, Iterator
-from ipaddress import IPv4Network, IPv6Network, ip_address
+from ipaddress import IPv4Network, IPv6Network
 from itertools import product
 from operator import attrgetter
 from typing import Any, NamedTuple
@@ -33,8 +36,7 @@ def list_translated_ports(
 def translates_into(subnet: IPv4Network | IPv6Network, device: str) -> bool:
     """Check whether a DNAT rule may lead from a device into a subnet."""
     for rule in list_nat_rules([Packets(device, sources=subnet)]):
-        targets = re.findall(r"\d+\.\d+\.\d+\.\d+", rule.target)
-        if any(ip_address(target) in subnet for target in targets):
+        if any(target in subnet for target in rule.list_targets()):
             return True
     return False
 

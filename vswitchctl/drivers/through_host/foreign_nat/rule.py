@@ -1,5 +1,6 @@
 """One rule of nftables or iptables, in a form that is common to both."""
 
+import re
 from fnmatch import fnmatchcase
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any, Final, NamedTuple
@@ -11,6 +12,7 @@ Conditions = dict[str, list[Any]]
 """The values that a rule demands or excludes for each field, as in {'tcp dport': [80, 443]}."""
 
 _ANY_ADDRESS: Final = "0.0.0.0/0"
+_IPV4_ADDRESS: Final = re.compile(r"\d+\.\d+\.\d+\.\d+")
 
 
 class Packets(NamedTuple):
@@ -46,6 +48,14 @@ class NatRule(NamedTuple):
         headers = {field.partition(" ")[0] for field in self.wanted}
         others = {"tcp", "udp", "sctp", "icmp", "icmpv6"} - {protocol}
         return protocol in self.wanted.get("l4proto", [protocol]) and headers.isdisjoint(others)
+
+    def list_targets(self) -> list[Address]:
+        """Return the IPv4 addresses that the rule names as new destinations.
+
+        `target` is an option of iptables, the JSON of an nftables expression, or the text of an anonymous
+        chain. These share no structure, but all spell an address alike, so it is searched for as text.
+        """
+        return [ip_address(text) for text in _IPV4_ADDRESS.findall(self.target)]
 
     def _admits_device(self, device: str) -> bool:
         names = map(str, self.wanted.get("iifname", self.wanted.get("iif", ["*"])))
