@@ -134,10 +134,10 @@ def test_a_matrix_that_would_fill_gigabytes_is_refused_but_its_rows_are_not(
     apply_varied(shared, tmp_path / "varied.yaml", endpoints=100, ports=10)
     refused = shared.call("verify", "varied")
     assert refused.returncode == 1
-    assert "exceeds the limit of 100 MB" in refused.stderr and "--from" in refused.stderr
+    assert "exceeds the limit of 200 MB" in refused.stderr and "--from" in refused.stderr
     with shared.http() as http:
         reply = http.get("/topologies/varied:reachability", timeout=scaled(60))
-    assert "exceeds the limit of 100 MB" in reply.json()["detail"]
+    assert "exceeds the limit of 200 MB" in reply.json()["detail"]
     shared.cli("verify", "varied", "--from", "vl-n0", "--limit", "50")
     assert peak_megabytes(shared) < 1000
     shared.cli("destroy", "varied", "--yes")
@@ -146,11 +146,11 @@ def test_a_matrix_that_would_fill_gigabytes_is_refused_but_its_rows_are_not(
 def test_a_matrix_just_below_the_limit_leaves_the_daemon_below_a_gigabyte(
     shared: Stack, tmp_path: Path
 ) -> None:
-    apply_varied(shared, tmp_path / "varied.yaml", endpoints=66, ports=1)
+    apply_varied(shared, tmp_path / "varied.yaml", endpoints=83, ports=1)
     for route in ("verify?limit=50", "verify?limit=50&format=ndjson", "reachability"):
         with shared.http() as http:
             reply = http.get(f"/topologies/varied:{route}", timeout=scaled(120))
         print(f"{len(reply.content) / 1e6} MB sent, and {peak_megabytes(shared)} MB at most")
-        assert 80e6 < len(reply.content) < 101e6
+        assert 160e6 < len(reply.content) < 202e6
         assert peak_megabytes(shared) < 1000
     shared.cli("destroy", "varied", "--yes")

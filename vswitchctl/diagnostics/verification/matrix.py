@@ -14,8 +14,8 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.verify import CellView, EndpointsView, TrafficView
 from vswitchctl.topology.queries.traffic_classes import Addressing, Traffic
 
-MAX_MEGABYTES: Final = 100
-"""The largest size of the cells in JSON. The daemon needs up to five times as much to send them."""
+MAX_MEGABYTES: Final = 200
+"""The largest size of the cells in JSON. The daemon needs about two and a half times as much to send them."""
 
 MAX_PAIRS: Final = 1_000_000
 """The daemon remembers the verdicts of each pair of groups, even if its cell is left out."""
