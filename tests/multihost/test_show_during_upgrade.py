@@ -20,5 +20,7 @@ def test_show_lists_what_a_daemon_of_the_previous_release_has(pair: Lab, tmp_pat
     for host, options in (("hv1", ("--host", "hv2")), ("hv2", ())):
         for noun, expected in (("hosts", PREVIOUS_RELEASE.version), ("nodes", "mover")):
             assert expected in pair.run(host, "vswitchctl", "show", noun, *options)
-        shown = pair.on(host, "vswitchctl", "show", "networks", "--json", *options)
-        assert None not in {network["health"] for network in json.loads(shown.stdout)}
+        shown = pair.on(host, "vswitchctl", "show", "nodes", "--json", *options)
+        assert not shown.stderr
+        health = {node["name"]: node["health"] for node in json.loads(shown.stdout)}
+        assert health["br-2"] == "ok", health

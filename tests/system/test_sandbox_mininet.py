@@ -136,6 +136,14 @@ def test_mininet_works_as_the_first_command_of_a_new_sandbox(user: User) -> None
     assert "0% dropped (2/2 received)" in user.in_sandbox("sudo mn --test pingall")
 
 
+def test_an_app_that_starts_before_the_switch_serves_mininet(user: User) -> None:
+    printed = user.in_sandbox("""
+        ryu-manager ryu.app.simple_switch_13 >app.log 2>&1 &
+        sudo mn --controller remote --wait --test pingall
+    """)
+    assert "0% dropped (2/2 received)" in printed
+
+
 def test_mininet_starts_ryu_with_its_default_app(user: User) -> None:
     user.save("post", "sh ovs-ofctl dump-flows s1\n")
     printed = user.in_sandbox("sudo mn --controller ryu --mac --test pingall --post post")

@@ -10,6 +10,7 @@ import typer
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.output import note_line
 from vswitchctl.errors import UserError, VswitchctlError
+from vswitchctl.runtime import sandbox
 lazy from vswitchctl.api_client.client import Client
 lazy from vswitchctl.app_runner.launch import Options, become_manager, is_file_name, split_arguments
 lazy from vswitchctl.daemon.launch import running_settings
@@ -117,7 +118,8 @@ def _find_bridges(ctx: typer.Context) -> tuple[dict[str, str], str]:
     try:
         settings = running_settings(context.settings(ctx))
         if not settings.api_socket.exists():
-            return {}, ""
+            # A new sandbox has no bridges yet, but its switch is about to start.
+            return {}, settings.ovs_remote if sandbox.is_inside() else ""
         with Client(settings.api_socket) as client:
             return _read_controllers(client, settings.host), settings.ovs_remote
     except VswitchctlError as error:

@@ -41,7 +41,7 @@ The value is high to save time, because a CLI command produces little garbage.
 """
 
 _NOT_IN_SANDBOX = ("init", "vm", "migrate", "evacuate", "cluster", "lab", "service")
-_WITHOUT_DAEMON = ("validate", "convert", "schema", "version", "help", "completion")
+_WITHOUT_DAEMON = ("app", "validate", "convert", "schema", "version", "help", "completion")
 
 _CommandLineError: type[Any] = typer.BadParameter.__mro__[2]
 """The ClickException class, which is the base class of all command-line parsing errors.

@@ -1,5 +1,6 @@
 """Wait until a sandbox has started, for callers that are shell scripts or are outside of it."""
 
+import signal
 import sys
 from typing import Final
 
@@ -13,3 +14,5 @@ if __name__ == "__main__":
         wait_for_start()
     except UserError as failure:
         sys.exit(str(failure))
+    except KeyboardInterrupt:
+        sys.exit(128 + signal.SIGINT)

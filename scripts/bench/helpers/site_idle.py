@@ -33,7 +33,7 @@ def measure_idle(hosts: int, sites: Mapping[str, Processes]) -> dict[str, float]
     start = time.monotonic()
     time.sleep(MEASURED_SECONDS)
     scale = 0.001 / (time.monotonic() - start) / hosts
-    figures = {}
+    figures: dict[str, float] = {}
     for prefix, site in sites.items():
         used = _microseconds_by_program(site) - before[prefix]
         programs = ", ".join(f"{name} {spent * scale:.1f}" for name, spent in used.most_common(6))

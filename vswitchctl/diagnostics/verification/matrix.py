@@ -22,7 +22,7 @@ MAX_PAIRS: Final = 1_000_000
 
 _UNCONNECTED_REASONS: Final = frozenset({Why.TENANT, Why.ADDRESS})
 _JSON_PER_VERDICT: Final = len('false,"","",null,')
-_REMEDY: Final = "select one tenant or one network at a time, as 'verify --from' does"
+_REMEDY: Final = "select one tenant, network or node at a time, as 'verify --from' does"
 
 
 class Matrix:

@@ -30,6 +30,8 @@ def errors(text):
     [
         MAIL,
         MAIL.replace("deny", "reject"),
+        "{direction: out, action: deny, to: '::/0'}",
+        "{direction: out, action: deny, to: 0.0.0.0/0}",
         MAIL.replace("}", ", stateful: false}"),
         "{direction: out, action: deny, to: 192.168.0.0/16}, {direction: out, action: deny, to: 'fd00::/8'}",
     ],
