@@ -2,8 +2,6 @@
 
 from random import Random
 
-from tests.support.whole_rules import without_lone_denials
-
 NETWORKS = {"web": 1, "db": 2}
 """The number in the subnets of each network."""
 
@@ -125,7 +123,9 @@ class Generator:
                 rules.append(rule)
             if self.chance(0.3):
                 rules.append({"direction": direction, "action": "allow"})
-        return without_lone_denials(rules)
+            if all(rule["action"] == "deny" for rule in rules if rule["direction"] == direction):
+                rules.append({"direction": direction, "action": "deny"})  # Lone denials are refused.
+        return rules
 
     def _subnet(self, rule: dict) -> str:
         subnets = (*_SUBNETS, *_WIDE_SUBNETS)
