@@ -148,9 +148,8 @@ def test_a_put_asks_too_and_a_free_address_costs_less_than_a_second(stack: Stack
 
 def test_a_nic_that_is_down_is_not_taken_for_an_empty_lan(stack: Stack, file: Path) -> None:
     run("ip", "link", "set", "to-lan", "down")
-    file.write_text(home(f"gateway: {ROUTER}", ROUTED))
-    said = stack.cli("plan", str(file), code=2)
-    assert f"it is unknown whether a machine on the LAN behind to-lan already has {ROUTER}" in said
+    said = refusal(stack, file, home(f"gateway: {ROUTER}", ROUTED))
+    assert f"would take {ROUTER}, which may be in use on the LAN behind to-lan" in said
     run(*re.findall(r"run '(.*?)'", said)[0].split())
     assert "answers for it" in refusal(stack, file, file.read_text())
 

@@ -40,6 +40,14 @@ class _Lan(NamedTuple):
     devices: tuple[str, ...]
     vlan: int
 
+    @property
+    def exists(self) -> bool:
+        return any(Path("/sys/class/net", device).exists() for device in self.devices)
+
+    @property
+    def has_link(self) -> bool:
+        return any(map(has_carrier, self.devices))
+
     def __str__(self) -> str:
         return f"{f'VLAN {self.vlan}' if self.vlan else 'the LAN'} behind {' and '.join(self.devices)}"
 
@@ -135,22 +143,25 @@ def _find_used_addresses(change: PlannedChange) -> Iterator[WarningView]:
             yield _describe_use(claim, "this host uses it as its router")
         elif claim.question in holders:
             yield _describe_use(claim, f"the machine {holders[claim.question]} answers for it")
+        elif not claim.lan.exists:
+            continue  # The plan names the missing device.
+        elif not claim.lan.has_link:
+            yield _describe_blind_claim(claim)
         elif obstacles[claim.lan]:
             unknown.append(claim)
     for (lan, network), unasked in group_by(unknown, lambda claim: (claim.lan, claim.network)).items():
-        if any(Path("/sys/class/net", device).exists() for device in lan.devices):  # Or the plan says so.
-            yield WarningView(
-                code="lan-not-asked",
-                entity=Section.NETWORKS.id(network),
-                message=f"it is unknown whether a machine on {lan} already has "
-                f"{list_some([claim.address for claim in unasked])}, because {obstacles[lan]}",
-            )
+        yield WarningView(
+            code="lan-not-asked",
+            entity=Section.NETWORKS.id(network),
+            message=f"it is unknown whether a machine on {lan} already has "
+            f"{list_some([claim.address for claim in unasked])}, because {obstacles[lan]}",
+        )
 
 
 def _find_obstacle(lan: _Lan) -> str:
     """Return why a LAN cannot be asked, or '' if it can."""
-    if not any(map(has_carrier, lan.devices)):
-        return f"the link is down. To find out, run 'ip link set {lan.devices[0]} up', and plan again"
+    if not lan.has_link:
+        return "the link is down"
     if acts_for_viewer():
         return "only the plan of an operator sends probes"
     return ""
@@ -170,6 +181,18 @@ def _describe_use(claim: _Claim, evidence: str) -> WarningView:
         message=f"{claim.use} would take the traffic of {claim.address}, which is in use on {claim.lan}: "
         f"{evidence}",
         remedy="choose an address that is free there",
+        concern=concerning("address", claim.address),
+    )
+
+
+def _describe_blind_claim(claim: _Claim) -> WarningView:
+    """The change would bring the link up, and would then take the address without ever having asked."""
+    return WarningView(
+        code="lan-address-in-use",
+        entity=Section.NETWORKS.id(claim.network),
+        message=f"{claim.use} would take {claim.address}, which may be in use on {claim.lan}, because that "
+        "cannot be asked while the link is down",
+        remedy=f"run 'ip link set {claim.lan.devices[0]} up', and try again when it has a link",
         concern=concerning("address", claim.address),
     )
 
