@@ -25,6 +25,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.tokens import acts_for_viewer
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.runtime.grouping import group_by
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.graph.physical_lans import networks_of
 from vswitchctl.topology.queries.claimed_addresses import list_claims
 from vswitchctl.topology.similar_names import list_some
@@ -192,7 +193,7 @@ def _describe_blind_claim(claim: _Claim) -> WarningView:
         entity=Section.NETWORKS.id(claim.network),
         message=f"{claim.use} would take {claim.address}, which may be in use on {claim.lan}, because that "
         "cannot be asked while the link is down",
-        remedy=f"run 'ip link set {claim.lan.devices[0]} up', and try again when it has a link",
+        remedy=f"run 'ip link set {shell_word(claim.lan.devices[0])} up', and try again when it has a link",
         concern=concerning("address", claim.address),
     )
 
