@@ -35,6 +35,7 @@ links:
 def start_in_red(host: Hypervisor, stack: HypervisorStack, topology: str) -> str:
     """Apply red, start a VM with the MAC address HOP in its network, and return the TAP of the VM."""
     host.run("ip", "link", "add", "up0", "up", "type", "veth", "peer", "name", "up1")
+    host.run("ip", "link", "set", "up1", "up")
     stack.apply_text(topology)
     host.define("new", Nic(HOP, "", kind="network", source="red"))
     host.virsh("start", "--paused", "new")

@@ -187,13 +187,13 @@ def _describe_use(claim: _Claim, evidence: str) -> WarningView:
 
 
 def _describe_blind_claim(claim: _Claim) -> WarningView:
-    """The change would bring the link up, and would then take the address without ever having asked."""
+    """Once the link came up, the address would be taken without anybody having asked."""
     return WarningView(
         code="lan-address-in-use",
         entity=Section.NETWORKS.id(claim.network),
         message=f"{claim.use} would take {claim.address}, which may be in use on {claim.lan}, because that "
         "cannot be asked while the link is down",
-        remedy=f"run 'ip link set {shell_word(claim.lan.devices[0])} up', and try again when it has a link",
+        remedy=f"connect the cable, run 'ip link set {shell_word(claim.lan.devices[0])} up', and try again",
         concern=concerning("address", claim.address),
     )
 
