@@ -617,6 +617,25 @@ def test_a_bridged_vm_keeps_its_rules_when_it_is_renamed_or_created_again(host, 
     assert not fetch(host, "192.0.2.21")
 
 
+def test_a_later_vm_that_escapes_the_rules_of_a_bridge_is_a_problem_whose_remedy_works(host, stack):
+    bridge = "ip link add br0 address 02:00:00:00:00:10 up type bridge"
+    host.run("sh", "-ec", f"{bridge}; ip address add {HOST}/24 dev br0")
+    boot(host, "web", "192.0.2.21/24", "bridge", "br0")
+    adopt(host, "br0")
+    boot(host, "late", "192.0.2.22/24", "bridge", "br0")
+    until(lambda: is_open(host, "192.0.2.22"), "the later VM serves its port")
+    assert not stack.get("/status")["problems"], "there are no rules to escape yet"
+
+    stack.cli(*DENY_ECHO)
+    (problem,) = until(lambda: stack.get("/status")["problems"], "the later VM is reported")
+    assert "ACL 'vms' does not filter VM late" in str(problem)
+    node = re.search("{kind: vm.*}", problem["remedy"])[0]
+    text = stack.cli("export", "br0")
+    stack.apply_text(text.replace("\nnodes:\n", f"\nnodes:\n  late: {node}\n"))
+    until(lambda: fetch(host, "192.0.2.22") == "late" and not is_open(host, "192.0.2.22"), "the rule holds")
+    until(lambda: not stack.get("/status")["problems"], "the problem ends")
+
+
 def test_a_bridge_that_borrows_the_mac_address_of_a_vms_port_gets_a_remedy(host, stack):
     host.run("sh", "-ec", f"ip link add br0 up type bridge; ip address add {HOST}/24 dev br0")
     guest = boot(host, "web", "192.0.2.21/24", "bridge", "br0")

@@ -17,12 +17,13 @@ from vswitchctl.model.state.resources import Device
 from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.formats.networkx_io import as_yaml
+from vswitchctl.topology.queries.adopted import COMMON_ACL
 from vswitchctl.topology.similar_names import list_some
 
 UNCHECKED_NIC: Final = {"port_security": False}
 """The settings with which a NIC that leaves a Linux bridge may still send everything."""
 
-_OPEN_NIC: Final = {"acls": "vms", **UNCHECKED_NIC}
+_OPEN_NIC: Final = {"acls": COMMON_ACL, **UNCHECKED_NIC}
 
 _FUTURE_TAP: Final = "vnet"
 """libvirt begins the name of each TAP device so, and only a pattern for all of them matches this text."""
@@ -147,7 +148,9 @@ class _Draft:
             "networks": {self._name: self._network},
             "routers": self._routers,
             "nodes": self._nodes,
-            "acls": {"vms": [{"direction": direction, "action": "allow"} for direction in ("in", "out")]},
+            "acls": {
+                COMMON_ACL: [{"direction": direction, "action": "allow"} for direction in ("in", "out")]
+            },
         }
         text = as_yaml({key: value for key, value in sections.items() if value})
         for key, comment in _COMMENTS.items():

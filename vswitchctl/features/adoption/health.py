@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
-from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
+from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
 from vswitchctl.drivers.libvirt.units import restart_command
 from vswitchctl.drivers.source_nat import lacks_source_nat
+from vswitchctl.features.adoption.later_vms import judge_later_vms
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
@@ -47,6 +48,13 @@ def _judge_nat(stored: Stored, facts: AdoptedFacts, host: str) -> Iterator[Fault
             remedy=f"To restore them without stopping a VM, run: {restart_command()}",
             cause=f"{LOST_NAT}{host}:{stored.topology.name}/{facts.network}",
         )
+
+
+def observe_later_vms(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
+    if sources.loop.domains is None:
+        return
+    for stored in snapshot.topologies:
+        yield from judge_later_vms(stored.topology, snapshot.intent, sources.loop.domains.read())
 
 
 def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
@@ -104,6 +112,14 @@ def _list_targets_without_address(topology: Topology) -> Iterator[str]:
                 yield name
 
 
-HOOKS = HealthHooks(
-    lambda _: FeatureHealth(checks=(Check(observe_adopted, ("libvirt",)), check_on_request(check_adopted)))
-)
+def _create(sources: HealthSources) -> FeatureHealth:
+    return FeatureHealth(
+        checks=(
+            Check(observe_adopted, ("libvirt",)),
+            Check(partial(observe_later_vms, sources), ("vm-interface",)),
+            check_on_request(check_adopted),
+        )
+    )
+
+
+HOOKS = HealthHooks(_create)
