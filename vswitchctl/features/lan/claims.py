@@ -187,7 +187,7 @@ def _describe_use(claim: _Claim, evidence: str) -> WarningView:
 
 
 def _describe_blind_claim(claim: _Claim) -> WarningView:
-    """Once the link came up, the address would be taken without anybody having asked."""
+    """Once the link came up, the address would be taken without a probe."""
     return WarningView(
         code="lan-address-in-use",
         entity=Section.NETWORKS.id(claim.network),

@@ -1,8 +1,8 @@
 """Reconnect a VM that was restarted on another host, and keep a second copy of it unplugged.
 
 After a failure, a host may have to boot without the intent database, or run a VM of a dead host. Either way,
-it must avoid connecting two copies of one VM. Fencing is left to whoever restarts the VMs, because vswitchctl
-controls neither the power of a host nor its storage.
+it must avoid connecting two copies of one VM. Fencing is left to the operator or the program that restarts
+the VMs, because vswitchctl controls neither the power of a host nor its storage.
 
 Admission of VMs
 ----------------
