@@ -175,7 +175,7 @@ class Sums(Watcher):
 
     def _add_port(self, source: Source, traffic: PortCounts) -> None:
         _, _, labels, tenant_id = source
-        # What the switch receives on a port is what the interface has sent.
+        # The switch counts the packets that an interface sends as received on its port.
         self._grow(tenant_id, families.INTERFACE_BYTES, (*labels, "out"), traffic.rx_bytes)
         self._grow(tenant_id, families.INTERFACE_BYTES, (*labels, "in"), traffic.tx_bytes)
         for family, value in zip(families.TENANT_TRAFFIC, traffic, strict=False):

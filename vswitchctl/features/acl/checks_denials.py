@@ -15,7 +15,7 @@ from vswitchctl.topology.loading.marked_data import Path
 def check_partial_denials(subject: Subject, placed: PlacedInterface, path: Path) -> Iterator[Issue]:
     acls = placed.interface.acls
     if not subject.topology.acls.keys() >= set(acls):
-        return  # The unknown ACL has an error of its own, and may be the one that allows the rest.
+        return  # An unknown ACL has its own error, and its missing rules may allow the rest.
     for direction in ("in", "out"):
         last_acl = ""
         rules: list[Rule] = []

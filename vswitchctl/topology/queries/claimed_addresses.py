@@ -1,4 +1,4 @@
-"""List the addresses that vswitchctl itself has in a network: those of gateways, NAT and services."""
+"""List the gateway, NAT and service addresses that vswitchctl itself has in a network."""
 
 from collections.abc import Collection, Iterator
 from ipaddress import IPv4Address, IPv6Address, ip_address
