@@ -25,7 +25,7 @@ routers:
 nodes:
   br-1: {kind: bridge, host: hv1}
   br-2: {kind: bridge, host: hv2}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
   rack: {kind: lan, interface: eno1, trunk: {site: 101}}
   spare-rack: {kind: lan, interface: eno2, trunk: {spare: 102}}  # its devices are for the plain bridges
   open-a: {kind: namespace, tenant: red, interfaces: {eth0: {network: open, ip: 10.1.0.11/24}}}

@@ -18,5 +18,5 @@ acls:
     - {direction: in, action: allow, protocol: icmp}
     - {direction: in, action: allow, protocol: tcp, ports: 22}
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   probe: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: pool, ip: 10.9.0.2/22}}}

@@ -21,7 +21,7 @@ nodes:
   br-1: {kind: bridge, host: hv1}
   br-2: {kind: bridge, host: hv2}
   br-3: {kind: bridge, host: hv3}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
   guest:
     kind: vm
     tenant: red

@@ -38,8 +38,9 @@ def test_released_topology_files_load(release: str) -> None:
     for file in sorted((COMPAT / release / "topologies").iterdir()):
         if not file.name.startswith("__"):
             document = load(file, run_python=True)
-            # The changelog has the upgrade step for automatic addresses on a physical LAN.
-            errors = [error for error in document.errors if "add 'range: " not in error.remedy]
+            # The changelog has the upgrade steps for automatic addresses on a physical LAN and for overlays.
+            steps = ("add 'range: ", "add 'encryption: none'")
+            errors = [error for error in document.errors if not any(step in error.remedy for step in steps)]
             assert not errors, file.name
 
 

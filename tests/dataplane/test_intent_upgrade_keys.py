@@ -111,7 +111,7 @@ def test_a_rollback_after_a_destroy_brings_the_key_back_as_the_upgrades(upgraded
 OVERLAY = """
 name: site
 hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}
-nodes: {fabric: {kind: overlay, hosts: all}}
+nodes: {fabric: {kind: overlay, hosts: all, encryption: none}}
 networks:
   web: {subnets: 10.1.0.0/24, libvirt: true}
 """

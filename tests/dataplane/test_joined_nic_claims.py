@@ -39,7 +39,7 @@ nodes:
   br1: {kind: bridge, host: hv1}
   br2: {kind: bridge, host: hv2}
   br3: {kind: bridge, host: hv3}
-  mesh: {kind: overlay}
+  mesh: {kind: overlay, encryption: none}
 links: [{ends: [br1, mesh]}, {ends: [br2, mesh]}, {ends: [br3, mesh]}]
 acls: {web: [{direction: out, action: allow}]}
 """

@@ -30,7 +30,7 @@ networks:
   bare: {libvirt: true, mtu: 1400}
   local: {subnets: 10.4.0.0/24}
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   host: {kind: host-port, bridge: br-hv1, interfaces: {local0: {network: local, ip: 10.4.0.250/24}}}
   router: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: routed}}}
 """

@@ -127,7 +127,7 @@ networks: {web: {subnets: 10.1.0.0/27, libvirt: true}}
 nodes:
   br-8: {kind: bridge, host: hv8}
   br-9: {kind: bridge, host: hv9}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
 links: [{ends: [br-8, fabric]}, {ends: [br-9, fabric]}]
 """
 

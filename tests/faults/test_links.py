@@ -17,7 +17,7 @@ hosts:
   hv3: {{address: 192.0.2.3/24, underlay: eth1}}
 networks: {{web: {{subnets: 10.1.0.0/24}}}}
 nodes:
-  mesh: {{kind: overlay}}
+  mesh: {{kind: overlay, encryption: none}}
   br-1: {{kind: bridge, host: hv1}}
   br-2: {{kind: bridge, host: hv2}}
   br-3: {{kind: bridge, host: hv3}}

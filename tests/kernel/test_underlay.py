@@ -24,7 +24,7 @@ def topology(name: str, host: str, datapath: str, port: int) -> str:
                 "elsewhere": {"address": "192.0.2.2/24", "underlay": "under1"},
             },
             "nodes": {
-                "fabric": {"kind": "overlay", "port": port},
+                "fabric": {"kind": "overlay", "port": port, "encryption": "none"},
                 **{bridge: {"kind": "bridge", **more} for bridge, more in bridges.items()},
             },
             "links": [{"ends": [bridge, "fabric"]} for bridge in bridges],

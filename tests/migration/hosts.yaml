@@ -20,7 +20,7 @@ nodes:
   br-1: {kind: bridge, host: hv1}
   br-2: {kind: bridge, host: hv2}
   br-3: {kind: bridge, host: hv3}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
   rack: {kind: lan, interface: eth9, trunk: {spare: 101}}
   db:
     kind: vm

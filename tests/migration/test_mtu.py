@@ -14,7 +14,7 @@ hosts:
 networks:
   cell: {subnets: 10.8.0.0/24, libvirt: true, addresses: {left: 10.8.0.2, right: 10.8.0.3}, KEY}
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
 """
 
 

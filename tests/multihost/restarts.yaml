@@ -18,7 +18,7 @@ nodes:
   br-1: {kind: bridge, host: hv1}
   br-2: {kind: bridge, host: hv2}
   br-3: {kind: bridge, host: hv3}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
   rack: {kind: lan, interface: eno1, trunk: {web: 101, wan: 104}}
   db:
     kind: vm

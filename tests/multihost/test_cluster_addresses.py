@@ -36,7 +36,7 @@ class Site:
             "name": "site",
             "networks": {"lan": {"subnets": "10.1.0.0/16"}},
             "hosts": {f"hv{n}": {"address": f"192.0.2.{n}/24", "underlay": "eth1"} for n in self.numbers},
-            "nodes": {"fabric": {"kind": "overlay", "hosts": "all"}}
+            "nodes": {"fabric": {"kind": "overlay", "hosts": "all", "encryption": "none"}}
             | {f"guest{number}": guest(number) for number in self.numbers},
         }
         self.lab.file.write_text(json.dumps(document))

@@ -25,7 +25,7 @@ def on_hosts(spine: bool) -> str:
             if set(link["ends"]) <= set(bridges):
                 link["kind"] = "vxlan"
     else:
-        data["nodes"]["fabric"] = {"kind": "overlay", "encapsulation": "vxlan"}
+        data["nodes"]["fabric"] = {"kind": "overlay", "encapsulation": "vxlan", "encryption": "none"}
         data["links"] = [link for link in data["links"] if not set(link["ends"]) <= set(bridges)]
         data["links"] += [{"ends": [bridge, "fabric"]} for bridge in bridges]
     return yaml.safe_dump(data, sort_keys=False)

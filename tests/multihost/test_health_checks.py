@@ -38,7 +38,7 @@ routers:
     forwards: [{port: 80, to: [web1, web2, web3, app], check: /healthz}]
 nodes:
   rack: {kind: lan, hosts: all, interface: eno1, trunk: {web: 101, wan: 104}}
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   web1: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
   web2: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: web, ip: 10.1.0.12/24}}}
   web3: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web, ip: 10.1.0.13/24}}}

@@ -33,7 +33,7 @@ networks:
   {OFFICE}}}
 routers: {{edge: {{networks: [db, office]}}}}
 nodes:
-  fabric: {{kind: overlay, hosts: all}}
+  fabric: {{kind: overlay, hosts: all, encryption: none}}
   rack: {{kind: lan, interface: eno2, trunk: {{office: 105}}, hosts: [hv1, hv2]}}
   db:
     kind: vm

@@ -21,7 +21,7 @@ hosts:
   hv3: {address: 192.0.2.3/24, underlay: eth1}
 networks: {web: {subnets: 10.1.0.0/24}}
 nodes:
-  mesh: {kind: overlay, hosts: all}
+  mesh: {kind: overlay, hosts: all, encryption: none}
   rack: {kind: lan, interface: eno2, trunk: {web: 101}, hosts: [hv1, hv2]}
   guest: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web, ip: 10.1.0.3/24}}}
 """

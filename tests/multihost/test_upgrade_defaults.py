@@ -30,7 +30,7 @@ networks:
   local: {subnets: 10.4.0.0/24}
 FIREWALL_NETWORKS
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   host: {kind: host-port, bridge: br-hv1, interfaces: {dmz0: {network: dmz, ip: 10.2.0.250/24}}}
   client:
     kind: namespace

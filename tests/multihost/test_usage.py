@@ -41,7 +41,7 @@ routers:
     nat: 203.0.113.10
     routes: [{to: default, via: 203.0.113.1}]
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   store:
     kind: namespace
     tenant: red

@@ -12,7 +12,7 @@ nodes:
   br-2: {kind: bridge, host: hv2}
   br-3: {kind: bridge, host: hv3}
   br-4: {kind: bridge, host: hv4}
-  fabric: {kind: overlay}
+  fabric: {kind: overlay, encryption: none}
   db: {kind: vm, domain: db, bridge: br-1, interfaces: {"52:54:00:aa:00:01": {network: web, ip: 10.1.0.10/24}}}
   n1: {kind: namespace, bridge: br-1, interfaces: {eth0: {network: web, ip: 10.1.0.1/24}}}
   n2: {kind: namespace, bridge: br-2, interfaces: {eth0: {network: web, ip: 10.1.0.2/24}}}

@@ -43,6 +43,6 @@ def choose_encryption(
 def _plain(reason: str) -> EncryptionChoice:
     check = (
         f"The tunnels are neither encrypted nor authenticated, because {reason}. If all hosts have both "
-        "modules, add 'encryption: wireguard' to the overlay."
+        "modules, change the overlay's 'encryption' to 'wireguard'."
     )
     return EncryptionChoice(check=check)

@@ -14,8 +14,8 @@ nodes:
   d1: {kind: bridge, host: hv4}
   lost: {kind: bridge}
   far: {kind: bridge, host: hv9}
-  fabric: {kind: overlay}
-  other: {kind: overlay, encapsulation: geneve}
+  fabric: {kind: overlay, encryption: none}
+  other: {kind: overlay, encapsulation: geneve, encryption: none}
   web: {kind: namespace, tenant: red, interfaces: {eth0: {network: lan, mtu: 1480}, eth1: {network: lan}}}
   db: {kind: namespace, tenant: red, interfaces: {eth0: {network: lan}}}
   nowhere: {kind: namespace, tenant: red}

@@ -87,7 +87,11 @@ class Generator:
         if has_tunnels:
             self.document["hosts"] = underlay_hosts(self.hosts)
             encapsulation = self.random.choice(list(TUNNEL_PORTS))
-            self.document["nodes"]["fabric"] = {"kind": "overlay", "encapsulation": encapsulation}
+            self.document["nodes"]["fabric"] = {
+                "kind": "overlay",
+                "encapsulation": encapsulation,
+                "encryption": "none",
+            }
         for host in self.hosts:
             previous = "fabric" if has_tunnels else None
             for _ in range(self.random.choice((1, 1, 2) if has_tunnels else (1, 2, 2, 3))):

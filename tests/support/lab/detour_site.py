@@ -55,7 +55,7 @@ def describe_site(host_count: int) -> str:
     hosts = []
     nodes = [
         f"rack: {{kind: lan, interface: eno2, trunk: {VLANS}}}",
-        "mesh: {kind: overlay}",
+        "mesh: {kind: overlay, encryption: none}",
         "leaf: {kind: bridge, host: hv1}",
         "spare: {kind: bridge, host: hv1}",
     ]

@@ -28,7 +28,7 @@ networks:
 routers:
   edge: {{networks: out, through_host: {exit_host}, forwards: {{port: 8080, to: "roamer:80"}}}}
 nodes:
-  fabric: {{kind: overlay, hosts: all, port: 4791, bridge_prefix: out-}}
+  fabric: {{kind: overlay, hosts: all, port: 4791, bridge_prefix: out-, encryption: none}}
   roamer: {{kind: namespace, movable: true, bridge: out-{home},
     interfaces: {{eth0: {{network: out, ip: [10.7.0.11/24, "2001:db8:2::11/64"]}}}}}}
 """

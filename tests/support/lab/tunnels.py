@@ -12,7 +12,9 @@ def topology(underlay: str, encapsulation: str, spine: bool = False) -> dict[str
 
     spine: instead of a full mesh, the first host has a tunnel to each other one.
     """
-    nodes: dict[str, Any] = {} if spine else {"fabric": {"kind": "overlay", "encapsulation": encapsulation}}
+    nodes: dict[str, Any] = (
+        {} if spine else {"fabric": {"kind": "overlay", "encapsulation": encapsulation, "encryption": "none"}}
+    )
     links = []
     for number, host in enumerate(HOSTS, 1):
         addresses = [f"10.1.0.{number}/24", f"fd00:1::{number}/64"]

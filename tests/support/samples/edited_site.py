@@ -27,7 +27,7 @@ nodes:
     bridge_prefix: br-
     interface: eno1
     trunk: {n0: 100, wan: 99}
-  mesh: {kind: overlay, hosts: all, bridge_prefix: br-}
+  mesh: {kind: overlay, hosts: all, bridge_prefix: br-, encryption: none}
   br-hv3: {kind: bridge, host: hv0}
 """
 """The bridge br-hv3 has no links, so an endpoint on that bridge is cut off from its network."""

@@ -38,10 +38,10 @@ ASSERTIONS = {
 _QOS = {"slow": {"max_pps": {"in": "5000pps", "out": "5000pps"}}}
 _FABRIC = {
     MAIN: (
-        "  fabric: {kind: overlay, hosts: all}",
+        "  fabric: {kind: overlay, hosts: all, encryption: none}",
         "  rack: {kind: lan, hosts: all, interface: eno1, network: wan}",
     ),
-    SECOND: ("  fabric: {kind: overlay, hosts: all, port: 4790, bridge_prefix: aux-}",),
+    SECOND: ("  fabric: {kind: overlay, hosts: all, port: 4790, bridge_prefix: aux-, encryption: none}",),
 }
 
 

@@ -35,7 +35,7 @@ nodes:
   br1: {kind: bridge, host: hv1}
   br2: {kind: bridge, host: hv2}
   br3: {kind: bridge, host: hv3}
-  mesh: {kind: overlay}
+  mesh: {kind: overlay, encryption: none}
   rack: {kind: lan, interface: eno1, trunk: {web: 101, wan: 104}, hosts: all}
   web1: {kind: namespace, bridge: br1, interfaces: {e: {network: web, ip: 10.1.0.11/24}}}
   app1: {kind: namespace, bridge: br1, interfaces: {e: {network: web, ip: 10.1.0.21/24}}}

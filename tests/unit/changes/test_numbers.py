@@ -29,7 +29,7 @@ tenants: [red, green]
 networks: {{{networks}}}
 acls: {{closed: [{{direction: in, action: deny}}]}}
 nodes:
-  {name}-fabric: {{kind: overlay, hosts: all, bridge_prefix: {name}-, port: {port}}}
+  {name}-fabric: {{kind: overlay, hosts: all, bridge_prefix: {name}-, port: {port}, encryption: none}}
 {nodes}"""
     return DocumentRequest(TopologyDocument(topology=load_text(text).require()))
 

@@ -32,7 +32,7 @@ networks:
         portgroups: {default: {acls: web}}}
 routers: {edge: {networks: [web]}}
 acls: {web: [{direction: in, action: allow, protocol: icmp}]}
-nodes: {fabric: {kind: overlay, hosts: all}}
+nodes: {fabric: {kind: overlay, hosts: all, encryption: none}}
 """
 
 NIC_VALUES = {

@@ -19,7 +19,7 @@ server = unclustered_server
 SITE = """
 name: t
 hosts: {hv1: {address: 192.0.2.1/24}, hv2: {address: 192.0.2.2/24}, hv3: {address: 192.0.2.3/24}}
-nodes: {fabric: {kind: overlay, hosts: all}}
+nodes: {fabric: {kind: overlay, hosts: all, encryption: none}}
 """
 
 

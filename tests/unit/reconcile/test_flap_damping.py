@@ -18,7 +18,7 @@ name: t
 hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}, hv3: {address: 192.0.2.3}}
 networks: {web: {subnets: 10.1.0.0/24}}
 nodes:
-  mesh: {kind: overlay, hosts: all}
+  mesh: {kind: overlay, hosts: all, encryption: none}
   rack: {kind: lan, hosts: [hv1, hv2], interface: eno1, network: web}
   c: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web}}}
 """

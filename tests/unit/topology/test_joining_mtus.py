@@ -30,7 +30,7 @@ networks:
   db: {{subnets: 10.2.0.0/24, gateway: 10.2.0.1, local_mtu: true}}
 routers: {{{routers}}}
 nodes:
-  fabric: {{kind: overlay, hosts: all}}
+  fabric: {{kind: overlay, hosts: all, encryption: none}}
 {nodes}""")
 
 

@@ -6,7 +6,7 @@ from vswitchctl.topology.load import load_text
 
 WEB = "web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1, range: 10.1.0.10-10.1.0.99, mtu: 1450, libvirt: true}"
 BRIDGES = "br1: {kind: bridge, host: hv1}, br2: {kind: bridge, host: hv2}"
-OVERLAY = "fabric: {kind: overlay, hosts: all}"
+OVERLAY = "fabric: {kind: overlay, hosts: all, encryption: none}"
 VLAN = "rack: {kind: lan, hosts: all, interface: eth1, trunk: {web: 101}}"
 
 

@@ -1,11 +1,28 @@
-"""Validate a topology that has an encrypted overlay."""
+"""Validate the encryption of a topology's tunnels."""
 
 from collections.abc import Iterator
 
+from vswitchctl.model.document.nodes import Overlay
 from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.queries.encryption import WIREGUARD_PORT, encrypted_overlays, inner_address
+
+
+def check_encryption_is_stated(subject: Subject) -> Iterator[Issue]:
+    """Demand a choice, because plain tunnels leak, and encrypted ones need another port and a lower MTU."""
+    topology = subject.topology
+    for name, node in topology.nodes.items():
+        if type(node) is not Overlay or node.encryption is not None:
+            continue
+        remedy = f"add 'encryption: wireguard' to overlay '{name}'"
+        if not encrypted_overlays(topology):
+            remedy += (
+                ", which needs the kernel datapath. If you trust everyone who can read or send packets "
+                "between the hosts, add 'encryption: none' instead"
+            )
+        message = f"overlay '{name}' does not say whether its tunnels are encrypted"
+        yield Issue(("nodes", name), message, remedy)
 
 
 def check_all_tunnels_are_encrypted(subject: Subject) -> Iterator[Issue]:
@@ -16,7 +33,10 @@ def check_all_tunnels_are_encrypted(subject: Subject) -> Iterator[Issue]:
     plain_ends = [end for end in tunnel_ends(subject.topology) if end.mesh not in overlays]
     risk = f"so the traffic of the encrypted overlay '{overlays[0]}' could cross the underlay unencrypted"
     for name in sorted({end.mesh for end in plain_ends if end.mesh}):
-        remedy = f"add 'encryption: wireguard' to overlay '{name}'"
+        overlay = subject.topology.nodes[name]
+        if isinstance(overlay, Overlay) and overlay.encryption is None:
+            continue  # `check_encryption_is_stated` reports it.
+        remedy = f"change the 'encryption' of overlay '{name}' to 'wireguard'"
         yield Issue(("nodes", name), f"overlay '{name}' is not encrypted, {risk}", remedy)
     for link in sorted({end.link for end in plain_ends if not end.mesh}):
         remedy = "remove this link, and link both bridges to an encrypted overlay"
@@ -52,4 +72,6 @@ def check_tunnel_endpoints(subject: Subject) -> Iterator[Issue]:
             )
 
 
-HOOKS = CheckHooks(layout=(check_all_tunnels_are_encrypted, check_tunnel_endpoints))
+HOOKS = CheckHooks(
+    layout=(check_all_tunnels_are_encrypted, check_tunnel_endpoints), tightened=(check_encryption_is_stated,)
+)

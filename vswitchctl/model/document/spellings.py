@@ -20,7 +20,7 @@ STORED: Final = {"stored": True}
 """Pass this context to pydantic when loading a stored topology, to accept outdated syntax."""
 
 
-def _is_stored(info: ValidationInfo) -> bool:
+def is_stored(info: ValidationInfo) -> bool:
     return isinstance(info.context, Mapping) and bool(info.context.get("stored"))
 
 
@@ -33,7 +33,7 @@ def _clean_address(value: str, info: ValidationInfo) -> str:
     if "%" not in text:
         return text
     without_zone = re.sub("%[^/]*", "", text)
-    if _is_stored(info):
+    if is_stored(info):
         return without_zone
     raise InvalidValue("an address in a topology cannot have an IPv6 zone ID", f"write {without_zone}")
 
@@ -77,7 +77,7 @@ def _parse_subnet(value: str, info: ValidationInfo, refuse: Callable[..., NotASu
         network = ip_network(text)
     except ValueError as error:
         raise refuse(detail=error) from error
-    if "/" not in text and not _is_stored(info) and ends_in_zero(network.network_address):
+    if "/" not in text and not is_stored(info) and ends_in_zero(network.network_address):
         raise InvalidValue(
             "the subnet has no prefix length",
             f"write {text}/{probable_length(network.network_address)} "

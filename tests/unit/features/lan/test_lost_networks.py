@@ -28,7 +28,7 @@ routers:
   edge: {networks: [web, solo, vlan], outside: wan, nat: 198.51.100.10,
     routes: [{to: default, via: 198.51.100.1}]}
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   rack: {kind: lan, hosts: all, interface: eno2, trunk: {wan: 100, vlan: 103}}
   web-a: {kind: namespace, bridge: br-a, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
   web-b: {kind: namespace, bridge: br-b, interfaces: {eth0: {network: web, ip: 10.1.0.12/24}}}

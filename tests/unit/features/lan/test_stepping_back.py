@@ -39,7 +39,7 @@ routers:
     routes: [{to: default, via: 198.51.100.1}]}
   other: {networks: [lab], outside: dsl, nat: 198.18.0.20, routes: [{to: default, via: 198.18.0.1}]}
 nodes:
-  fabric: {kind: overlay, hosts: all}
+  fabric: {kind: overlay, hosts: all, encryption: none}
   rack: {kind: lan, hosts: all, interface: eno2, trunk: {wan: 100, dsl: 101, office: 105, lab: 106}}
   w1: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web, ip: 10.1.0.11/24}}}
   w2: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: web, ip: 10.1.0.12/24}}}

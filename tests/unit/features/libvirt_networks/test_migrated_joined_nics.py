@@ -32,7 +32,7 @@ name: site
 hosts:
   {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}, hv3: {address: 192.0.2.3}, hv4: {address: 192.0.2.4}}
 networks: {web: {subnets: 10.1.0.0/24, libvirt: true}}
-nodes: {fabric: {kind: overlay, hosts: all}}
+nodes: {fabric: {kind: overlay, hosts: all, encryption: none}}
 """
 
 OFF = "shut off"

@@ -83,7 +83,7 @@ HOSTS = {f"hv{number}": {"address": f"192.0.2.{number}/24"} for number in (1, 2)
         ),
         ({"kind": "uplink", "interface": "eth1", "network": "web"}, "x", {}, "real network device"),
         ({"kind": "bridge", "host": "hv2"}, "x", {"hosts": HOSTS}, "it is a tunnel"),
-        ({"kind": "overlay"}, "x", {"hosts": HOSTS}, "it is a tunnel"),
+        ({"kind": "overlay", "encryption": "none"}, "x", {"hosts": HOSTS}, "it is a tunnel"),
         ({"kind": "namespace", "interfaces": {"eth0.5": NIC}}, "x:eth0", {}, "each VLAN interface"),
         (
             {"kind": "namespace", "interfaces": {"eth0": {**NIC, "qos": "slow"}}},

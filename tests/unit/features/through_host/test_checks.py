@@ -130,7 +130,9 @@ def test_a_misspelt_key_gets_a_suggestion():
 
 def test_the_plan_names_a_new_exit_host():
     text = FILE.replace("name: t", "name: t\nhosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}")
-    text = text.replace("br0: {kind: bridge}", "mesh: {kind: overlay, hosts: all}").replace("br0", "br-hv2")
+    text = text.replace("br0: {kind: bridge}", "mesh: {kind: overlay, hosts: all, encryption: none}").replace(
+        "br0", "br-hv2"
+    )
     first, second = (
         load_text(text.replace(EXIT, f"through_host: {one}")).require() for one in ("hv1", "hv2")
     )

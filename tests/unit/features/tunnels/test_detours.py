@@ -15,7 +15,7 @@ nodes:
   a: {kind: bridge, host: hv1}
   b: {kind: bridge, host: hv2}
   c: {kind: bridge, host: hv3}
-  mesh: {kind: overlay}
+  mesh: {kind: overlay, encryption: none}
 links: [{ends: [a, mesh]}, {ends: [b, mesh]}, {ends: [mesh, c]}]
 """
 

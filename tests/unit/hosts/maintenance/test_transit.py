@@ -20,7 +20,7 @@ hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}, hv3: {address: 192
 networks:
   web: {subnets: 10.1.0.0/24}
 nodes:
-  mesh: {kind: overlay, hosts: all}
+  mesh: {kind: overlay, hosts: all, encryption: none}
   a: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: web}}}
   b: {kind: namespace, bridge: br-hv2, interfaces: {eth0: {network: web}}}
   c: {kind: namespace, bridge: br-hv3, interfaces: {eth0: {network: web}}}
