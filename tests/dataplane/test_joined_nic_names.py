@@ -11,7 +11,8 @@ from tests.support.waiting import PATIENCE, until
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.vm_references import named_ends, vm_references
+from vswitchctl.topology.queries.vm_references import named_ends
+from vswitchctl.topology.resolved.references import vm_references
 
 SITE = """
 name: site

@@ -5,15 +5,14 @@ from typing import NamedTuple
 
 from vswitchctl.features.acl.placement import choose_place, matches_everything
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.document.routers import Router
+from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.views.rule_places import ForwardRule, ForwardRules
 from vswitchctl.runtime.grouping import without_duplicates
-from vswitchctl.topology.queries.nat import inner_ends, split_port
 from vswitchctl.topology.queries.through_host import port_range
-from vswitchctl.topology.queries.vm_references import parse_reference
+from vswitchctl.topology.resolved.nat import NatTarget, nat_entries, resolve_target
 
 _WITHOUT_EFFECT = {"description", "log"}
 """The fields of a rule that have no effect on the traffic that it admits."""
@@ -46,13 +45,15 @@ def judge_forward(
 ) -> ForwardRules:
     """Compare a forward with the ACLs of its targets. `replaced` is its index, if the router has it."""
     topology = stored.topology
-    receivers = list(_list_receivers(topology, topology.routers[router_name], targets, protocol, ports))
+    resolved = [resolve_target(topology, topology.routers[router_name], text) for text in targets]
+    receivers = list(_list_receivers(topology, resolved, protocol, ports))
     shared = set[ForwardRule]()
-    for name, router in topology.routers.items():
-        for index, other in enumerate(router.forwards):
-            if (name, index) != (router_name, replaced):
-                for receiver in _list_receivers(topology, router, other.to, other.protocol, other.port):
-                    shared.update(_list_own(topology, receiver))
+    for other in nat_entries(topology):
+        if other.forward and (other.router_name, other.number - 1) != (router_name, replaced):
+            for receiver in _list_receivers(
+                topology, other.targets, other.forward.protocol, other.forward.port
+            ):
+                shared.update(_list_own(topology, receiver))
     forwarded = [receiver for receiver in receivers if receiver.ports]
     own = [rule for receiver in forwarded for rule in _list_own(topology, receiver) if rule not in shared]
     missing = filter(None, (_find_missing(stored.declared, receiver) for receiver in forwarded))
@@ -64,21 +65,16 @@ def judge_forward(
 
 
 def _list_receivers(
-    topology: Topology, router: Router, targets: Iterable[str], protocol: str, ports: str
+    topology: Topology, targets: Iterable[NatTarget], protocol: str, ports: str
 ) -> Iterator[_Receiver]:
     """Yield the interfaces of the targets. A VM that has not joined is expected in the default port group."""
-    for text in targets:
-        name, port = split_port(topology, text)
-        inner_ports = str(port) if 0 < port <= 0xFFFF else ports
-        reference = parse_reference(name)
-        ends = inner_ends(topology, router, name)
-        for interface in filter(None, map(topology.interface, ends)):
-            yield _Receiver(name, interface.acls, interface.audit, protocol, inner_ports)
-        if reference and not ends and reference.network in topology.networks:
-            group = topology.networks[reference.network].portgroups.get(DEFAULT_GROUP)
-            yield _Receiver(
-                name, group.acls if group else (), bool(group and group.audit), protocol, inner_ports
-            )
+    for target in targets:
+        inner_ports = str(target.port) if 0 < target.port <= 0xFFFF else ports
+        for interface in filter(None, map(topology.interface, target.ends)):
+            yield _Receiver(target.name, interface.acls, interface.audit, protocol, inner_ports)
+        if target.vm and not target.ends and target.vm.network in topology.networks:
+            group = topology.networks[target.vm.network].portgroups.get(DEFAULT_GROUP, PortGroup())
+            yield _Receiver(target.name, group.acls, group.audit, protocol, inner_ports)
 
 
 def _list_inbound(topology: Topology, receiver: _Receiver) -> Iterator[_Placed]:

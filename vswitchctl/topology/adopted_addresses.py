@@ -5,11 +5,12 @@ from ipaddress import ip_address, ip_interface
 
 from vswitchctl.model.document.assigned_addresses import split_entry
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_name
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.queries.assigned_addresses import assignees
+from vswitchctl.topology.resolved.endpoints import list_endpoints
 
 
 def find_unusable_addresses(
@@ -48,12 +49,11 @@ def find_unusable_addresses(
 def _find_taken_by_interfaces(
     declared: Topology, holders: Mapping[tuple[str, str], JoinedNic]
 ) -> Iterator[Issue]:
-    for end, interface in declared.endpoints().items():
-        node, name = split_end(end)
-        for address in interface.bare_ips:
-            holder = holders.get((interface.network, address))
-            if holder is not None and holder.mac != declared.endpoint_mac(end):
-                yield _taken(("nodes", node, "interfaces", name, "ip"), address, holder)
+    for endpoint in list_endpoints(declared):
+        for address in endpoint.interface.bare_ips:
+            holder = holders.get((endpoint.interface.network, address))
+            if holder is not None and holder.mac != endpoint.mac:
+                yield _taken((*endpoint.path, "ip"), address, holder)
 
 
 def _taken(path: tuple[str, ...], address: str, holder: JoinedNic) -> Issue:

@@ -8,7 +8,7 @@ from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.topology.checks.subject import Issue
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.adopted import has_rules
-from vswitchctl.topology.queries.vm_references import vm_references
+from vswitchctl.topology.resolved.references import vm_references
 
 
 def find_unenforceable_rules(declared: Topology, nics: Iterable[JoinedNic]) -> Iterator[Issue]:

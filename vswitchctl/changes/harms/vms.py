@@ -17,7 +17,6 @@ from vswitchctl.model.document.placement import HOME, placement
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import nic_of
 from vswitchctl.model.entity_id import interface_id
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.model.views.warnings import WarningView
@@ -26,6 +25,7 @@ from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.assigned_addresses import assignees
 from vswitchctl.topology.queries.vm_references import JoinedInterface
+from vswitchctl.topology.resolved.endpoints import resolve_end
 
 
 def _host_of(stored: Stored, node: str) -> str:
@@ -129,10 +129,11 @@ def _list_renumbered(change: PlannedChange) -> Iterator[Risk]:
     old = before.topology
     new = change.after.topology
     for changed in address_changes(old, new):
-        node, name = split_end(changed.interface)
+        resolved = resolve_end(new, changed.interface)
+        node = resolved.node_name
         former = old.interface(changed.interface)
         future = new.interface(changed.interface)
-        if not (isinstance(new.nodes[node], Vm) and former and future) or former.network != future.network:
+        if not (resolved.is_vm and former and future) or former.network != future.network:
             continue
         subnets = index_subnets(new.networks[future.network].subnets)
         lost = _automatic_addresses(old, former).difference(future.bare_ips)
@@ -142,7 +143,7 @@ def _list_renumbered(change: PlannedChange) -> Iterator[Risk]:
             continue
         warning = WarningView(
             code="vm-renumbered",
-            entity=_nic_id(node, name),
+            entity=_nic_id(node, resolved.device),
             message=f"VM '{changed.name}' loses its address {', '.join(taken)}. {changed.consequence}",
             remedy="Leave the address to this VM, or shut the VM down first",
             concern=concerning("addresses", *taken),

@@ -14,14 +14,13 @@ from vswitchctl.diagnostics.flows.learned_addresses import LearnedAddresses
 from vswitchctl.drivers.vm_probe.address_search import AddressSearch, Question
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.networks import Network
-from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.vlan_interfaces import nic_of, tag_of
-from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
+from vswitchctl.model.entity_id import split_entity
 from vswitchctl.model.state.domains import Addresses, VifKey
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.assigned_addresses import assignees
+from vswitchctl.topology.resolved.endpoints import resolve_end
 
 _SEARCH: Final = AddressSearch()
 
@@ -44,7 +43,7 @@ def find_vm_addresses(
     unknown = set()
     for end in topology.endpoints() if ends is None else ends:
         interface = topology.interface(end)
-        if interface is None or type(topology.nodes[split_end(end).node]) is not Vm:
+        if interface is None or not resolve_end(topology, end).is_vm:
             continue
         if interface.ip:
             is_leased = _is_leased(stored, end, interface)
@@ -80,7 +79,7 @@ def _find_claimed(
     questions = {}
     heard = {}
     for vm in running_nics(stored.topology, domains):
-        node = split_end(Section.INTERFACES.name_of(vm.entity)).node
+        node = split_entity(vm.entity).node
         for name, interface in vm.node.interfaces.items():
             end = f"{node}:{name}"
             if end not in ends or nic_of(name) != vm.nic.mac:

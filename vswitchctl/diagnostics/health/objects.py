@@ -21,7 +21,6 @@ from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.diagnostics.inventory.network_map import topology_map
 from vswitchctl.model.entity_id import Section, entity_id, split_entity
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import FAULTS, Health, HealthView, host_cause, switch_cause
 from vswitchctl.model.views.map import MapLink, MapNode
@@ -187,7 +186,7 @@ class _Judge:
             self._mark(_Key(report.topology, Section.NETWORKS.id(network)), number, _softened(report.health))
         if is_root and report.kind in TRANSPORT_KINDS | _SERVICE_KINDS:
             for endpoint in self._endpoints.of_part(report):
-                node = Section.NODES.id(split_end(endpoint.name).node)
+                node = Section.NODES.id(endpoint.node)
                 self._risks[_Key(endpoint.topology, node)].append(number)
 
     def _place_on_entity(self, number: int, report: HealthView) -> None:

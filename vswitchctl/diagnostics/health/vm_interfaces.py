@@ -33,9 +33,9 @@ from vswitchctl.diagnostics.health.vm_verdicts import (
     judge_refused_nic,
 )
 from vswitchctl.drivers.vm_probe.tap_socket import read_mtus
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.entity_id import Section, split_entity
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.identifiers import split_end, strip_prefix_length
+from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours
 from vswitchctl.model.state.resources import DesiredState, Owner, PortKey
@@ -335,7 +335,7 @@ def _build_health_view(
 ) -> Fault:
     host = evidence.snapshot.host
     domain = domains.get(part.domain)
-    vm = domain.name if domain is not None else split_end(part.name).node
+    vm = domain.name if domain is not None else split_entity(part.owner.entity).node
     ports: Sequence[PortKey] = ()
     explained_by = verdict.explained_by
     if isinstance(part, ExpectedInterface):

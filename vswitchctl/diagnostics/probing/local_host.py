@@ -30,6 +30,7 @@ from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.resolved.endpoints import resolve_end
 lazy from vswitchctl import frames
 
 MAX_RATE: Final = 50
@@ -96,7 +97,7 @@ class LocalProbes:
 
     def _watch(self, topology: str, side: ProbeSide, token: int) -> Watch:
         names = self._read_names()
-        node = names.topology(topology).topology.nodes.get(side.end.partition(":")[0])
+        node = resolve_end(names.topology(topology).topology, side.end).node
         end = side.end
         if isinstance(node, Vm):
             self._require_unpaused(node)

@@ -5,11 +5,11 @@ from typing import Literal, NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.entity_id import split_entity
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.meter import COUNTERS, INBOUND_SLOTS, SLOTS, limits_packet_ins
 from vswitchctl.model.state.counters import CounterKey
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
 from vswitchctl.reconcile.passes import Pass
+from vswitchctl.topology.resolved.endpoints import resolve_end
 
 
 class Source(NamedTuple):
@@ -28,12 +28,14 @@ def find_sources(done: Pass) -> dict[CounterKey, Source]:
     def identify(topology_name: str, end: str) -> tuple[tuple[str, ...], str]:
         stored = done.intent[topology_name]
         topology = stored.topology
-        node, name = split_end(carrier_of(end) if end in names.vlans else end)
-        interface = topology.interface(f"{node}:{name}")
+        counted = resolve_end(topology, carrier_of(end) if end in names.vlans else end)
+        interface = topology.interface(counted.name)
         network = interface.network if interface else ""
-        holder = topology.networks.get(network) or topology.nodes.get(node)
+        holder = topology.networks.get(network) or counted.node
         tenant = getattr(holder, "tenant", "")
-        return (topology_name, tenant, node, name, network), stored.tenant_ids.get(tenant, "")
+        return (topology_name, tenant, counted.node_name, counted.device, network), stored.tenant_ids.get(
+            tenant, ""
+        )
 
     sources: dict[CounterKey, Source] = {}
     for port, spec in done.desired.ovs.ports.items():

@@ -23,9 +23,10 @@ from vswitchctl.model.document.nodes import LinuxBridge, Uplink
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
-from vswitchctl.topology.queries.nat import outer_owner, receiving_ends
+from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import find_router, is_routed, router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
+from vswitchctl.topology.resolved.nat import list_holders
 
 
 class Addressee(NamedTuple):
@@ -51,7 +52,7 @@ def find_addressee(hosts: Hosts, source: Sender, request: TraceRequest, headers:
     if target and not target.end:
         virtual_ip = str(IPv4Address(target.address))
         router = topology.routers[outer_owner(topology, address) or ""]
-        ends: Iterable[str] = receiving_ends(topology, router, target)
+        ends: Iterable[str] = list_holders(topology, router, target)
     else:
         virtual_ip = address
         ends = _list_routed_holders(source, address) if request.to else ()

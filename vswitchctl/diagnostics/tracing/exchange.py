@@ -32,10 +32,10 @@ from vswitchctl.diagnostics.tracing.switching import Switching
 from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.errors import UserError
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.endpoint_routes import find_route
+from vswitchctl.topology.resolved.endpoints import resolve_end
 
 
 class Exchanges:
@@ -186,7 +186,7 @@ def _explain_missing_replier(request: Leg) -> str:
         return "the packet enters through a link between two bridges, so its sender is unknown"
     client, _ = request.frame.addresses
     route = find_route(topology, request.end, client) if is_at_endpoint else None
-    if route is not None and route.interface != split_end(request.end).interface:
+    if route is not None and route.interface != resolve_end(topology, request.end).device:
         return f"the next hop {request.end} may reply through another interface"
     return ""
 

@@ -5,10 +5,10 @@ from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.losses import Losses
 from vswitchctl.diagnostics.tracing.packet import Packet
 from vswitchctl.diagnostics.tracing.walk import Walk
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.graph.paths import wires
 from vswitchctl.topology.queries.forwarding_endpoints import forwarders
+from vswitchctl.topology.resolved.endpoints import list_endpoints
 
 
 def find_forwarding_end(source: Sender, packet: Packet, walk: Walk) -> str:
@@ -18,12 +18,13 @@ def find_forwarding_end(source: Sender, packet: Packet, walk: Walk) -> str:
     if not nodes:
         return ""
     is_routed = walk.passes(ROUTE) and (not walk.passes(FLOOD) or len(walk.reached) == 1)
-    for end, interface in topology.endpoints().items():
-        if end == source.end or split_end(end).node not in nodes:
+    for endpoint in list_endpoints(topology):
+        end = endpoint.name
+        if end == source.end or endpoint.node_name not in nodes:
             continue
         if is_routed and end in walk.reached:
             return end
-        if interface.network == source.network and topology.endpoint_mac(end) == packet.fields.get("dl_dst"):
+        if endpoint.interface.network == source.network and endpoint.mac == packet.fields.get("dl_dst"):
             return end
     return ""
 

@@ -14,26 +14,22 @@ from vswitchctl.diagnostics.tracing.site_faults import HostDown
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.client_shares import FIRST_PORT_BIT, count_shares
-from vswitchctl.topology.queries.nat import (
-    Target,
-    find_nat_target,
-    forward_targets,
-    outer_owner,
-)
+from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.routing import find_router
+from vswitchctl.topology.resolved.nat import Inside, find_nat_entry
 from vswitchctl.topology.similar_names import list_some
 
 
 def find_traced_target(
     hosts: Hosts, source: Sender, address: str, request: TraceRequest, headers: Headers
-) -> Target | None:
+) -> Inside | None:
     """Return the target to which NAT forwards a packet for an outside address, or None.
 
     If a port forward has several targets, only the switch knows the target, because the choice depends on
     health checks and on existing connections. A preliminary trace then finds the target.
     """
 
-    def ask_switch(targets: Sequence[Target]) -> Target:
+    def ask_switch(targets: Sequence[Inside]) -> Inside:
         addresses = {address for address, _ in _find_translated_destinations(hosts, source, request, headers)}
         for target in targets:
             if str(IPv4Address(target.address)) in addresses:
@@ -46,7 +42,9 @@ def find_traced_target(
     if source_router and nat_router and source_router.outside not in (None, nat_router.outside):
         return None  # The packet first leaves the topology through the uplink of its own router.
     protocol, port = protocol_and_port(request, headers)
-    return find_nat_target(source.topology, address, protocol, port, ask_switch)
+    entry = find_nat_entry(topology, address, protocol, port)
+    targets = entry.insides if entry else []
+    return ask_switch(targets) if len(targets) > 1 else next(iter(targets), None)
 
 
 def compare_other_targets(
@@ -86,7 +84,8 @@ def _list_other_targets(
     """Yield a source port and the address of each further target that the switch can choose."""
     address = address_of(request.to or headers.get("nw_dst"))
     protocol, port = protocol_and_port(request, headers)
-    targets = forward_targets(source.topology, address, protocol, port) if address else []
+    entry = find_nat_entry(source.topology, address, protocol, port) if address else None
+    targets = entry.insides if entry else []
     if len(targets) < 2:
         return
     seen = _find_translated_destinations(hosts, source, request, headers)

@@ -21,7 +21,6 @@ from vswitchctl.diagnostics.tracing.legs import Carrier, Leg, Sending
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.walk import Command
 from vswitchctl.errors import Unreachable, UserError
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.queries.controllers import controlled_ends
 from vswitchctl.topology.queries.endpoint_routes import choose_source_address, find_route
 from vswitchctl.topology.queries.virtual_ips import possible_holders
@@ -150,7 +149,7 @@ def _find_next_hop(asker: Sender, destination: str) -> str:
     if is_on_link(asker, destination):
         return destination
     route = find_route(asker.topology, asker.end, destination)
-    return route.via if route and route.interface == split_end(asker.end).interface else ""
+    return route.via if route and route.interface == asker.resolved.device else ""
 
 
 def _find_owner(asker: Sender, address: str, peer: Sender | None) -> str | None:

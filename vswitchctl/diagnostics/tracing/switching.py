@@ -23,7 +23,6 @@ from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.verdict import Judge
 from vswitchctl.diagnostics.tracing.walk import Command, Walk
 from vswitchctl.model.document.nodes import HostPort, Vm
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.views.trace import Verdict
 from vswitchctl.pipeline.tables import ACL_TO, ROUTE
 from vswitchctl.topology.queries.endpoint_routes import find_route
@@ -70,7 +69,7 @@ class Switching:
         route = find_route(sender.topology, sender.end, address)
         if route is None:
             return Leg(sent, _judge_missing_route(sent))
-        other = self.locate(sender, f"{split_end(sender.end).node}:{route.interface}")
+        other = self.locate(sender, f"{sender.resolved.node_name}:{route.interface}")
         macs = {"dl_src": other.mac_of(own_address), "dl_dst": next_mac(other, address, None)}
         packet = replace(sent.packet, fields=sent.packet.fields | macs)
         leg = yield from self.follow(
@@ -143,7 +142,7 @@ def _has_changed_network(walk: Walk, source: Sender) -> bool:
 
 def _judge_missing_route(sent: Sending) -> Decision:
     source = sent.sender
-    node = source.topology.nodes[split_end(source.end).node]
+    node = source.resolved.node
     _, address = sent.packet.addresses
     verdict: Verdict = "unknown"
     sentence = f"endpoint {source.end} has no route to {address}"

@@ -74,7 +74,6 @@ from vswitchctl.diagnostics.verification.view import (
 )
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.host_guard import GuardRule
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.health import HealthView, ReadHealth
@@ -105,6 +104,7 @@ from vswitchctl.topology.queries.traffic_classes import (
     with_other_ways,
 )
 from vswitchctl.topology.queries.virtual_ips import possible_holders
+from vswitchctl.topology.resolved.endpoints import resolve_end
 
 MAX_UNPROVEN_REASONS = 20
 
@@ -573,7 +573,7 @@ class _Proof:
         """
         if end not in self._senders:
             try:
-                names = self._switches.cross(split_end(end).node)
+                names = self._switches.cross(resolve_end(self._stored.topology, end).node_name)
                 found = self._hosts.require_attached(
                     find_sender(names, f"{self._stored.topology.name}/{end}")
                 )

@@ -1,7 +1,7 @@
 """Describe each adopted network to its bridges."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Address, ip_network
 
 from vswitchctl.compiler.cache import step
@@ -9,15 +9,14 @@ from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.compiler.feature_hooks import CompileHooks
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan
 from vswitchctl.features.nat.compile_translations import nat_zones
-from vswitchctl.model.document.routers import Router
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.adopted_networks import FEATURE, AdoptedHost, AdoptedNetwork, AdoptedRouter
 from vswitchctl.topology.queries.adopted import adopted_networks, list_external_links, list_router_prefixes
-from vswitchctl.topology.queries.nat import Target, floating_target, target
 from vswitchctl.topology.queries.routing import router_of, uplinks_of
+from vswitchctl.topology.resolved.endpoints import endpoints_in
+from vswitchctl.topology.resolved.nat import NatEntry, floating_ips, port_forwards
 
 
 @step(forwarding_plan, nat_zones, compare=True)
@@ -45,9 +44,8 @@ def _adopted_networks(
 
 def _can_pass_tags(topology: Topology, network: str) -> bool:
     """Check that no uplink and no trunk of a member could take a guest's tag for another network."""
-    members = {split_end(end).node for end, nic in topology.endpoints().items() if nic.network == network}
-    ends = map(split_end, topology.endpoints())
-    has_trunk = any(node in members and tag_of(interface) for node, interface in ends)
+    members = endpoints_in(topology, network)
+    has_trunk = any(tag_of(device) for member in members for device in member.node.interfaces)
     return not has_trunk and not uplinks_of(topology, network)
 
 
@@ -67,25 +65,18 @@ def _describe_router(topology: Topology, network: str, zones: Mapping[str, int])
     name = router_of(topology).get(network)
     if name is None or not topology.networks[network].is_libvirts:
         return None
-    router = topology.routers[name]
     prefixes = map(ip_network, list_router_prefixes(topology, network))
     return AdoptedRouter(
         mac=mac_number(topology.gateway_mac(network)),
         prefixes=tuple((int(prefix.network_address), int(prefix.netmask)) for prefix in prefixes),
-        floating=_list_addresses(floating_target(topology, router, address) for address in router.floating),
-        targets=_list_addresses(_list_forward_targets(topology, router)),
+        floating=_list_addresses(floating_ips(topology, name)),
+        targets=_list_addresses(port_forwards(topology, name)),
         zone=zones.get(Section.ROUTERS.id(name), 0),
     )
 
 
-def _list_forward_targets(topology: Topology, router: Router) -> Iterator[Target | None]:
-    for forward in router.forwards:
-        for text in forward.to:
-            yield target(topology, router, text)
-
-
-def _list_addresses(targets: Iterable[Target | None]) -> tuple[int, ...]:
-    return tuple(sorted({found.address for found in targets if found is not None}))
+def _list_addresses(entries: Iterable[NatEntry]) -> tuple[int, ...]:
+    return tuple(sorted({inside.address for entry in entries for inside in entry.insides}))
 
 
 HOOKS = CompileHooks(results={FEATURE: _adopted_networks})

@@ -19,7 +19,8 @@ from vswitchctl.model.views.health import LOST_NAT, Health
 from vswitchctl.shell_words import shell_command, shell_word
 from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.nat import inner_address
-from vswitchctl.topology.queries.vm_references import named_endpoints, named_ends
+from vswitchctl.topology.queries.vm_references import named_ends
+from vswitchctl.topology.resolved.references import list_references
 from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
 
 
@@ -100,9 +101,7 @@ def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
 
 def _list_targets_without_address(topology: Topology) -> Iterator[str]:
     """Yield the adopted VMs that a port forward or a floating IP names, but whose address is unknown."""
-    for entity, name in named_endpoints(topology):
-        if not Section.ROUTERS.has(entity):
-            continue
+    for _, name in list_references(topology, Section.ROUTERS):
         for end in named_ends(topology, name)[:1]:
             nic = topology.interface(end)
             if nic is None or not topology.networks[nic.network].adopted:

@@ -7,7 +7,7 @@ from vswitchctl.model.state.domains import DomainInterface, ObservedDomains
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import NEEDS_LINUX_BRIDGE, JoinedNic, JoiningNic
 from vswitchctl.topology.joined_nics import find_port_group
-from vswitchctl.topology.queries.vm_references import vm_references
+from vswitchctl.topology.resolved.references import vm_references
 
 
 def name_bridge_settings(nic: DomainInterface, *, has_limit: bool = False) -> str:

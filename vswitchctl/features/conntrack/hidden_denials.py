@@ -1,6 +1,5 @@
 """Find the open connections that a change denies by the address of a client before NAT."""
 
-from collections.abc import Iterator
 from functools import cached_property
 
 from vswitchctl.changes.rewiring import Rewiring, addresses_of
@@ -8,9 +7,10 @@ from vswitchctl.features.conntrack.open_connections import OpenConnection
 from vswitchctl.features.conntrack.stricter_rules import find_tightened
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.reachability.rulings import Rulings
-from vswitchctl.topology.queries.hairpin import Receiver, find_tenants, list_receivers, tenants_of
-from vswitchctl.topology.queries.nat import forward_targets, outer_owner, receiving_ends
+from vswitchctl.topology.queries.hairpin import find_tenants, tenants_of
+from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.through_host import find_exits
+from vswitchctl.topology.resolved.nat import Receiver, find_nat_entry
 
 
 class HiddenDenials:
@@ -71,18 +71,13 @@ class HiddenDenials:
         return False
 
 
-def _list_receivers(topology: Topology, connection: OpenConnection) -> Iterator[Receiver]:
-    """Yield all targets of a connection's floating IP or port forward, because each of them can deny it."""
+def _list_receivers(topology: Topology, connection: OpenConnection) -> tuple[Receiver, ...]:
+    """Return all targets of a connection's floating IP or port forward, because each of them can deny it."""
     entrance = connection.entry.original
-    router = topology.routers.get(outer_owner(topology, entrance.destination) or "")
-    if router is None:
-        return
-    if entrance.destination in router.floating:
-        yield from list_receivers(topology, router, [router.floating[entrance.destination]])
-    protocol = connection.sockets.protocol
-    for target in forward_targets(topology, entrance.destination, protocol, entrance.destination_port):
-        for end in receiving_ends(topology, router, target):
-            yield Receiver(end, target.port)
+    entry = find_nat_entry(
+        topology, entrance.destination, connection.sockets.protocol, entrance.destination_port
+    )
+    return entry.receivers if entry else ()
 
 
 def _acls(topology: Topology, end: str) -> tuple[str, ...]:

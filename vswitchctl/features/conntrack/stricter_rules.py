@@ -21,8 +21,8 @@ from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import OF_VERSION, WHOLE, services
 from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.dns_names import closed_subnets
-from vswitchctl.topology.queries.hairpin import find_nat_receivers
 from vswitchctl.topology.queries.number_holders import filtered_interfaces
+from vswitchctl.topology.resolved.nat import find_nat_receivers
 
 _POLICY = attrgetter("acls", "groups", "networks", "routers")
 

@@ -14,7 +14,7 @@ from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.views.health import Health
 from vswitchctl.shell_words import shell_command
-from vswitchctl.topology.queries.vm_references import VmReference, vm_references
+from vswitchctl.topology.resolved.references import VmReference, vm_references
 from vswitchctl.topology.similar_names import list_some
 
 

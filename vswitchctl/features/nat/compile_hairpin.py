@@ -4,7 +4,7 @@
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address
 
 from vswitchctl.compiler.cache import step
@@ -14,17 +14,16 @@ from vswitchctl.compiler.port_masks import port_masks
 from vswitchctl.features.acl.compile import compiled_sets, set_numbers
 from vswitchctl.features.nat.compile_routers import bridge_nats
 from vswitchctl.features.nat.compile_translations import nat_zones
-from vswitchctl.model.document.routers import Router
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import PROTOCOL_NUMBERS
 from vswitchctl.model.state.hairpin import OF_HOST, Check, Entrance, Hairpin, Senders, denies_by_name
 from vswitchctl.model.state.host_guard import HostGuard
 from vswitchctl.model.switch import AclRule, AclSet, SwitchNat
 from vswitchctl.topology.queries.adopted import adopted_networks, list_external_links
-from vswitchctl.topology.queries.hairpin import find_tenants, list_receivers, tenants_of
+from vswitchctl.topology.queries.hairpin import find_tenants, tenants_of
 from vswitchctl.topology.queries.hashed_numbers import Names
-from vswitchctl.topology.queries.nat import forward_address
 from vswitchctl.topology.queries.through_host import find_exits
+from vswitchctl.topology.resolved.nat import NatEntry, floating_ips, port_forwards
 
 
 @step(routing_plan, set_numbers, nat_zones, compare=True)
@@ -45,14 +44,14 @@ def _list_entrances(
     router = plan.topology.routers[name]
     entity = Section.ROUTERS.id(name)
     of_router = Entrance(plan.owner(entity), zones[entity], tenants_of(router), address=0, checks=())
-    for address, text in router.floating.items():
-        checks = _list_checks(plan, router, [text], numbers, zones)
-        yield of_router._replace(address=int(IPv4Address(address)), checks=checks)
+    for entry in floating_ips(plan.topology, name):
+        yield of_router._replace(address=entry.address, checks=_list_checks(entry, numbers, zones))
     ports_of_host = _list_ports_of_host(plan, name)
-    for forward in router.forwards:
+    for entry in port_forwards(plan.topology, name):
+        forward = entry.forward
         entrance = of_router._replace(
-            address=forward_address(router, forward) or 0,
-            checks=_list_checks(plan, router, forward.to, numbers, zones),
+            address=entry.address,
+            checks=_list_checks(entry, numbers, zones),
             protocol=PROTOCOL_NUMBERS[forward.protocol],
             ports=tuple(port_masks([forward.port])),
         )
@@ -73,16 +72,12 @@ def _list_ports_of_host(plan: ForwardingPlan, router: str) -> tuple[tuple[str, s
 
 
 def _list_checks(
-    plan: ForwardingPlan,
-    router: Router,
-    targets: Iterable[str],
-    numbers: Mapping[Names, int],
-    zones: Mapping[str, int],
+    entry: NatEntry, numbers: Mapping[Names, int], zones: Mapping[str, int]
 ) -> tuple[Check, ...]:
     """Return one check for all receivers that have the same ACLs and the same port."""
     checks: dict[tuple[Names, int], Check] = {}
-    for end, port in list_receivers(plan.topology, router, targets):
-        interface = plan.topology.interface(end)
+    for end, port in entry.receivers:
+        interface = entry.topology.interface(end)
         if interface is not None and interface.enforced_acls and not interface.bypass:
             check = Check(numbers[interface.acls], port, zones.get(end, 0))
             checks.setdefault((interface.acls, port), check)

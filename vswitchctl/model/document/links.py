@@ -101,6 +101,13 @@ class Link(Entity):
         return self.emulate is not None and self.emulate.loss_share == 1
 
     @property
+    def nodes(self) -> tuple[str, str]:
+        """Return the names of the two nodes, which are the ends without their interfaces."""
+        # Many loops ask this of every link, and `split_end` would take several times as long.
+        first, second = self.ends
+        return first.partition(":")[0], second.partition(":")[0]
+
+    @property
     def ways(self) -> tuple[tuple[str, str], tuple[str, str]]:
         """Return the two ends of the link in both orders: (a, b) and (b, a)."""
         return self.ends, self.ends[::-1]

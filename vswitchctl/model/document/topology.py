@@ -47,7 +47,6 @@ from vswitchctl.model.document.value_types import (
 )
 from vswitchctl.model.document.vlan_interfaces import base_of, nic_of, tag_of, unlinked
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.runtime.differences import without_keys
 
 MAX_TRUNK_INTERFACES = 20_000
@@ -385,8 +384,8 @@ class Topology(Entity):
 def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:
     """Yield (local endpoint, peer endpoint, link) for each link that is attached to the node."""
     for link in topology.links:
-        for end, peer in link.ways:
-            if split_end(end).node == node:
+        for (end, peer), name in zip(link.ways, link.nodes, strict=True):
+            if name == node:
                 yield end, peer, link
 
 

@@ -8,11 +8,13 @@ from collections.abc import Collection, Iterator
 
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.dns_records import is_address
-from vswitchctl.model.identifiers import split_end, split_portgroup
+from vswitchctl.model.identifiers import split_portgroup
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP, libvirt_names
 from vswitchctl.topology.checks.subject import Issue, Subject
 from vswitchctl.topology.loading.marked_data import Path, shown
 from vswitchctl.topology.queries.vm_references import VmName, named_ends, parse_reference
+from vswitchctl.topology.resolved.endpoints import list_endpoints, resolve_end
+from vswitchctl.topology.resolved.references import short_name
 
 MAX_DOMAIN_NAME = 255
 """The maximum length of the name of a VM (libvirt domain).
@@ -35,7 +37,7 @@ def endpoint_issues(subject: Subject, end: str, path: Path) -> Iterator[Issue]:
     if name:
         yield from reference_issues(subject, name, path)
         yield from check_no_port_number(name, path)
-    elif subject.topology.interface(end) is None and not subject.is_broken("nodes", split_end(end).node):
+    elif subject.topology.interface(end) is None and not subject.is_broken("nodes", short_name(end)):
         yield unknown_endpoint(subject, end, path, subject.topology.networks)
 
 
@@ -173,9 +175,9 @@ def unknown_endpoint(subject: Subject, text: str, path: Path, networks: Collecti
     """
     if is_address(text):
         return Issue(path, f"{text} is an IP address, not an endpoint", _ADDRESS_REMEDY)
-    node = split_end(text).node
+    node = resolve_end(subject.topology, text).node_name
     if text == node and node not in subject.topology.nodes:
-        nodes = dict.fromkeys(split_end(end).node for end in subject.ends)
+        nodes = dict.fromkeys(endpoint.node_name for endpoint in list_endpoints(subject.topology))
         remedy = subject.suggestion(node, nodes, "the nodes with interfaces are")
     else:
         remedy = subject.suggestion(text, subject.ends, "the endpoints are")

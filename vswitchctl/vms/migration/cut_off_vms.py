@@ -5,10 +5,10 @@ from collections.abc import Sequence
 
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.diagnostics.health.vm_verdicts import JUST_STARTED
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.status import ProblemView
+from vswitchctl.topology.resolved.endpoints import resolve_endpoint
 from vswitchctl.topology.similar_names import list_some
 from vswitchctl.vms.migration.lost_networks import find_lost_networks
 
@@ -25,10 +25,10 @@ def name_cut_off_vms(
         stored = intent[topology]
         lost = find_lost_networks(stored, host, health)
         for end in ends:
-            interface = stored.topology.interface(end)
-            if interface is not None and interface.network in lost:
-                root_cause = roots.get(lost[interface.network].cause, "")
-                vms_by_cause_and_host[root_cause, host].add(split_end(end).node)
+            endpoint = resolve_endpoint(stored.topology, end)
+            if endpoint is not None and endpoint.interface.network in lost:
+                root_cause = roots.get(lost[endpoint.interface.network].cause, "")
+                vms_by_cause_and_host[root_cause, host].add(endpoint.node_name)
     named = []
     for problem in problems:
         lines = [

@@ -5,8 +5,8 @@ import pytest
 from vswitchctl.model.document.used_keys import required_releases
 from vswitchctl.topology.document import Document
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.nat import find_floating_ips_without_forwards
 from vswitchctl.topology.queries.tenants import extract_tenant_part
+from vswitchctl.topology.resolved.nat import find_floating_ips_without_forwards
 
 SITE = """
 name: site
@@ -36,7 +36,7 @@ def test_a_virtual_ip_is_a_target_once_all_hosts_know_that(address: str) -> None
         topology = load(nat).require()
         assert required_releases(topology)["0.13.0"] == {"floating" if "floating" in nat else "to"}
         # The holder can be on any host, so the address stays on the active gateway host.
-        assert find_floating_ips_without_forwards(topology, topology.routers["edge"]) == {}
+        assert find_floating_ips_without_forwards(topology, "edge") == {}
         part = extract_tenant_part(topology, "site")
         assert part is not None
         own = part.document.routers["edge"]

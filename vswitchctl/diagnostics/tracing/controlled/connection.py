@@ -18,7 +18,6 @@ from vswitchctl.diagnostics.tracing.neighbours import Neighbours, Resolution
 from vswitchctl.diagnostics.tracing.packet import ACK, PSH, SYN, Packet
 from vswitchctl.diagnostics.tracing.path import run_trace
 from vswitchctl.drivers.netns import is_unnamed
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.runtime.app_lines import lines_suffix
@@ -131,7 +130,7 @@ def _suggest_command(hosts: Hosts, transcript: Transcript, packet: Packet, heade
                 command = _send_from_port(packet, protocol)
             if needs_server:
                 advice = "to send one, start a server that answers on that port, and run"
-    node = split_end(source.end).node
+    node = source.resolved.node_name
     if source.topology.nodes[node].kind != "namespace" or is_unnamed(node):
         return f"{advice} in {node}: {command}"
     return f"{advice}: vswitchctl exec {shell_word(node)} {command}"

@@ -23,7 +23,7 @@ from vswitchctl.features.controllers.socket_tables import is_listening
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.model.document.controllers import NO_CONTROLLER
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.identifiers import split_end, split_qualified_name
+from vswitchctl.model.identifiers import split_qualified_name
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, OvsState
 from vswitchctl.model.views.health import Health, HealthView
@@ -32,6 +32,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime import sandbox
+from vswitchctl.topology.resolved.endpoints import list_endpoints
 
 _RUN_DIRECTORY: Final = Path("/run/openvswitch")
 """Mininet's ovs-vsctl looks here, and a sandbox links it to its own Open vSwitch."""
@@ -97,7 +98,7 @@ class Lab:
         for name, count in counts.items():
             if count > 1:
                 raise UserError(f"{count} hosts of Mininet have the name {name}", "run only one Mininet")
-        linked = {split_end(end).node for end in self.names.intent[NAME].topology.endpoints()}
+        linked = {endpoint.node_name for endpoint in list_endpoints(self.names.intent[NAME].topology)}
         for text in (request.source, request.to or ""):
             _, name = split_qualified_name(text)
             if name in counts and name not in linked:
