@@ -20,6 +20,8 @@ from vswitchctl.cluster.daemons.api_errors import Reply
 from vswitchctl.diagnostics.doctor.hosts import group_hosts_by_cluster
 from vswitchctl.errors import Forbidden, RetryableError, UserError, VswitchctlError
 from vswitchctl.model.bounded_validation import validate_json
+from vswitchctl.model.document.node_index import nodes_of_type
+from vswitchctl.model.document.nodes import Overlay
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
@@ -164,11 +166,27 @@ def _collect(replies: Mapping[str, Future[Reply]]) -> dict[str, PeerPlan]:
     return {host: outcome(partial(parsed, reply, PlanView)) for host, reply in replies.items()}
 
 
+def _with_stated_encryption(document: TopologyDocument) -> TopologyDocument:
+    # Allowance for 0.14.0: its daemon leaves 'encryption: none' out of the documents that it sends.
+    topology = document.topology
+    stated = {
+        name: overlay.model_copy(update={"encryption": "none"})
+        for name, overlay in nodes_of_type(topology, Overlay).items()
+        if overlay.encryption is None
+    }
+    if not stated:
+        return document
+    return document.model_copy(
+        update={"topology": topology.model_copy(update={"nodes": topology.nodes | stated})}
+    )
+
+
 async def _read_plan_body(
     request: Request, waiting: WaitingDep, host: HostDep, file: FileName = "topology"
 ) -> TopologyDocument | ProposedChange:
     if CHANGE_HEADER not in request.headers:
-        return await read_document(request, waiting, host, file)
+        document = await read_document(request, waiting, host, file)
+        return _with_stated_encryption(document) if caller_of(request).host else document
     remedy = "send the complete topology instead"
     if not caller_of(request).host:
         raise Forbidden("only the daemon of another host may request the plan of a change set", remedy)
