@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.database.clients import Client, Open, acl, connect
-from tests.support.database.earlier_release import forget_upgrade_keys
+from tests.support.database.earlier_release import forget_declined_keys, forget_upgrade_keys
 from tests.support.database.intent_server import IntentServer, unclustered_server
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
@@ -24,7 +24,7 @@ FILE = """
 name: site
 networks:
   vault: {subnets: 10.1.0.0/24, dhcp: true}
-  office: {subnets: 10.2.0.0/24, dhcp: {address: 10.2.0.2}}
+  office: {subnets: 10.2.0.0/24, dhcp: {address: 10.2.0.2, gateway: 10.2.0.1}}
 nodes:
   br0: {kind: bridge}
   up: {kind: uplink, bridge: br0, interface: eth1, network: office}
@@ -136,3 +136,26 @@ def test_an_export_lacks_the_key_but_the_text_for_an_edit_has_it(upgraded: Clien
     for generation in (1, 2):
         assert resolvers(load_yaml(files.view("site", generation).text, "site.yaml").require()) == ENDED
     assert resolvers(load_yaml(files.view("site", upgrade_keys=True).text, "site.yaml").require()) == KEPT
+
+
+def test_a_vlan_without_a_gateway_keeps_forwarding_only_if_0_14_stored_it(
+    server: IntentServer, connect: Open
+) -> None:
+    vlan = FILE.replace(", gateway: 10.2.0.1", "")
+    kept = {"vault": None, "office": ("host",)}
+    connect().submit(request(vlan + "description: first"))
+    connect().submit(request(vlan))
+    client = connect()
+    assert resolvers(current(client, 2).topology) == resolvers(client.document("site", 1)[0]) == ENDED
+
+    forget_declined_keys(server.remote)
+    client = connect()
+    assert resolvers(current(client, 2).topology) == resolvers(client.document("site", 1)[0]) == kept
+    client.write_policy("site", acl("web", 80))
+    assert resolvers(current(connect(), 3).topology) == kept
+    (warning,) = list_losses(request(vlan), client)
+    assert "no longer resolve outside names: office" in warning.message
+    client.submit(request(vlan))
+    client = connect()
+    assert resolvers(current(client, 4).topology) == ENDED
+    assert resolvers(client.document("site", 3)[0]) == kept

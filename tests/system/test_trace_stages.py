@@ -18,7 +18,8 @@ TOPOLOGY = """\
 name: office
 tenants: {red: {}, blue: {}}
 networks:
-  web: {tenant: red, subnets: [10.1.0.0/24, "fd00:1::/64"], gateway: [10.1.0.1, "fd00:1::1"], dhcp: true}
+  web: {tenant: red, subnets: [10.1.0.0/24, "fd00:1::/64"], gateway: [10.1.0.1, "fd00:1::1"],
+    dhcp: {resolvers: host}}
   db: {tenant: red, vlan: 20, subnets: [10.2.0.0/24], gateway: 10.2.0.1}
   wan: {tenant: red, subnets: [198.51.100.0/24], gateway: 198.51.100.2}
   guests: {tenant: blue, subnets: [10.3.0.0/24]}

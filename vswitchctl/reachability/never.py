@@ -36,7 +36,9 @@ from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
+from vswitchctl.topology.queries.dns_names import forbids_outside_dns, network_resolvers
 from vswitchctl.topology.queries.forwarding_endpoints import find_controller, find_forwarder
+from vswitchctl.topology.similar_names import list_some
 
 _NO_COMMON_VERSION = Outcome(
     "undecided", "'from' and 'to' have different IP versions", remedy="correct 'from' or 'to'"
@@ -62,11 +64,13 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     for station in chain(sending_stations, receiving_stations):
         if station.bypasses:
             return bypassed(station)
-    return _holding(site, senders, receivers)
+    return _holding(site, assertion, senders, receivers)
 
 
-def _holding(site: Site, senders: Sequence[Party], receivers: Sequence[Party]) -> Outcome:
-    """Return the outcome if no switch passes the traffic, and name a controller or an endpoint that might."""
+def _holding(
+    site: Site, assertion: Assertion, senders: Sequence[Party], receivers: Sequence[Party]
+) -> Outcome:
+    """Return the outcome if no switch passes the traffic, and name what else might."""
     sources = {party.port.network for party in senders}
     targets = {party.port.network for party in receivers}
     assumptions = []
@@ -74,7 +78,14 @@ def _holding(site: Site, senders: Sequence[Party], receivers: Sequence[Party]) -
         assumptions.append(f"the controller of bridge {bridge} does not redirect or rewrite it")
     if forwarder := find_forwarder(site.topology, sources, targets):
         assumptions.append(f"{forwarder} and other endpoints do not forward it")
+    if forbids_outside_dns(assertion) and (networks := _find_forwarding_networks(site, senders)):
+        assumptions.append(f"no data leaves in the DNS queries that are forwarded for {list_some(networks)}")
     return Outcome("holds", assumption=", and that ".join(assumptions)) if assumptions else HOLDS
+
+
+def _find_forwarding_networks(site: Site, senders: Sequence[Party]) -> list[str]:
+    networks = {party.port.network for party in senders if not party.port.is_uplink}
+    return sorted(name for name in networks if network_resolvers(site.topology).get(name))
 
 
 def _ip_versions(parties: Sequence[Party]) -> set[int]:

@@ -4,8 +4,10 @@ This is the only code that knows a former default. See docs/design/topology-keys
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from operator import eq
 from typing import Any, Final, NamedTuple
 
+from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.interfaces import PortGroup
 from vswitchctl.model.document.nodes import HostPort
 from vswitchctl.model.document.topology import Topology
@@ -13,7 +15,7 @@ from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.free_addresses import free_addresses
-from vswitchctl.topology.queries.way_out import networks_with_way_out
+from vswitchctl.topology.queries.way_out import bridged_networks, networks_leading_to, networks_with_way_out
 from vswitchctl.topology.upgrade_keys import value_at
 
 Addition = tuple[tuple[str, ...], Any]
@@ -117,6 +119,15 @@ def find_upgrade_keys(topology: Topology) -> UpgradeKeys:
         for name, default in CHANGED_DEFAULTS.items()
         for path, value in default.find(topology)
     )
+
+
+@derived(*GRAPH, compare=eq)
+def find_keys_after_0_14(topology: Topology) -> UpgradeKeys:
+    """Return the keys that a topology of 0.14.0 needs. That release took every VLAN for a way out."""
+    bridged = bridged_networks(topology)
+    closed = list(_forward_dns(topology)) if bridged else []
+    forwarded = networks_leading_to(topology, bridged) if closed else ()
+    return tuple(UpgradeKey("dns-forwarding", path, value) for path, value in closed if path[1] in forwarded)
 
 
 def names_by_default(keys: UpgradeKeys) -> Iterator[tuple[str, ChangedDefault, list[str]]]:

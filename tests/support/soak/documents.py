@@ -72,7 +72,7 @@ def _main_sections(has_libvirt: bool) -> dict:
             "pool": {
                 "tenant": "red",
                 "subnets": ["10.9.0.0/24"],
-                "dhcp": True,
+                "dhcp": {"resolvers": ["host"]},
                 **({"libvirt": True} if has_libvirt else {}),
             },
             "red-1": {"tenant": "red", "subnets": ["10.1.0.0/24"]},
@@ -129,7 +129,7 @@ def records_of(network: dict) -> dict[str, list[str]]:
 
 
 def set_records(network: dict, records: dict[str, list[str]]) -> None:
-    network["dhcp"] = {"records": records} if records else True
+    network["dhcp"] = {"resolvers": ["host"]} | ({"records": records} if records else {})
 
 
 def repair(document: dict) -> dict:

@@ -122,7 +122,7 @@ def renumber_network(document, generate):
 @edit()
 def toggle_dhcp(document, generate):
     if network := document["networks"].get(generate.pick(document["networks"])):
-        network["dhcp"] = not network.get("dhcp")
+        network["dhcp"] = False if network.get("dhcp") else {"resolvers": ["host"]}
 
 
 @edit(2)

@@ -365,7 +365,7 @@ def test_a_dns_name_counts_as_access_to_the_outside_that_may_fail():
 name: t
 networks:
   web: {subnets: 10.1.0.0/24, gateway: 10.1.0.1,
-    dhcp: true, libvirt: true, portgroups: {default: {acls: web}}}
+    dhcp: {resolvers: host}, libvirt: true, portgroups: {default: {acls: web}}}
   db: {subnets: 10.2.0.0/24, gateway: 10.2.0.1, libvirt: true}
 routers: {edge: {networks: [web, db], through_host: true}}
 acls: {web: [{direction: out, action: allow, protocol: tcp, ports: 443, to: {dns: updates.example.org}}]}

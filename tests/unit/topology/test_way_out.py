@@ -28,11 +28,12 @@ def node(kind: str, inner_ip: str) -> str:
         ("", set()),
         (ROUTER, set()),
         (node("host-port", "10.1.0.9"), set()),
-        (UPLINK, {"outer"}),
-        (UPLINK + node("namespace", "10.1.0.9"), {"outer"}),
-        (UPLINK + ROUTER, {"inner", "outer"}),
+        (UPLINK, set()),
+        (UPLINK + node("namespace", "10.1.0.9"), set()),
+        (UPLINK + ROUTER, set()),
+        (UPLINK + ROUTER.replace("]}", "], routes: {to: default, via: 10.2.0.254}}"), {"inner", "outer"}),
         ("routers: {r: {networks: inner, through_host: true}}", {"inner"}),
-        ("  lb: {kind: linux-bridge, bridge: br0, network: inner, external: true}", {"inner"}),
+        ("  lb: {kind: linux-bridge, bridge: br0, network: inner, external: true}", set()),
     ],
 )
 def test_the_networks_that_forward_by_default(addition: str, expected: set[str]) -> None:
@@ -49,3 +50,12 @@ def test_a_firewall_is_a_way_out_if_it_is_the_default_router() -> None:
     text = text.replace("gateway: 10.2.0.1, ", "")
     topology = load_yaml(text + UPLINK + node("namespace", "10.1.0.9"), "site.yaml").require()
     assert network_resolvers(topology)["inner"] == ("host",)
+
+
+@pytest.mark.parametrize(
+    "border", [UPLINK, "  lb: {kind: linux-bridge, bridge: br0, network: outer, external: true}"]
+)
+def test_a_lan_is_a_way_out_if_its_clients_get_a_gateway(border: str) -> None:
+    text = SITE.replace("gateway: 10.2.0.1, dhcp: {", "dhcp: {gateway: 10.2.0.1, ")
+    topology = load_yaml(text.replace("gateway: 10.1.0.1, ", "") + border, "site.yaml").require()
+    assert network_resolvers(topology) == {"inner": (), "outer": ("host",)}

@@ -238,7 +238,7 @@ class WriteCommand(UserWrite):
             rows = rebuild_rows(old_rows, shifted.after, reuse=reuse)
         rows.columns = {**rows.columns, "generation": generation, "revision": old_revision}
         rows.columns |= shift_columns(shifted.shifts, old_revision)
-        rows.columns |= upgrade_columns(prepared.after.upgrade_keys, generation)
+        rows.columns |= upgrade_columns(prepared.after, generation)
         sources = sources_of(rows) if kept_sources is None else kept_sources
         return _NewRows(rows, shifted.shifts, sources)
 

@@ -236,8 +236,9 @@ class Dhcp(ClientDhcp):
         description=(
             "The IP addresses of the DNS servers that resolve names outside the network's domain. The "
             "value 'host' stands for the DNS servers of the host. An empty list disables DNS forwarding. "
-            "Default: host if the network has a way out of the topology, such as an uplink or a router "
-            "with NAT, and otherwise no forwarding."
+            "Default: host if a gateway leads from the network out of the topology, and otherwise no "
+            "forwarding. If an ACL or an assertion forbids the outside, this default does not apply, and "
+            "such a network must choose."
         ),
     )
     forward: Annotated[Literal["all", "listed"], ANY_CASE] = key(

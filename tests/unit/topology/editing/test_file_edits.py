@@ -23,7 +23,7 @@ acls:
   one: {direction: in, action: allow, from: 10.0.0.0/8}
 """
 DENY = {"direction": "in", "action": "deny"}
-NEVER = {"from": {"network": "web"}, "to": {"outside": True}}
+NEVER = {"from": {"outside": True}, "to": {"network": "web"}}
 
 
 def edit(op, *path, **rest):
@@ -68,7 +68,7 @@ def changed_lines(text, *edits):
         ),
         (
             edit("insert", "expect", "never", value=NEVER),
-            ["+  never:", "+    - {from: {network: web}, to: {outside: true}}"],
+            ["+  never:", "+    - {from: {outside: true}, to: {network: web}}"],
         ),
     ],
 )
