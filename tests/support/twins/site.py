@@ -1,0 +1,86 @@
+"""One of the three hypervisors, with two real guests and a LAN that stands for the internet."""
+
+from tests.support.twins.design import (
+    ECHO,
+    HTTP,
+    NAME,
+    SERVER,
+    SERVER_NAME,
+    Design,
+    Origin,
+    write_file,
+    write_libvirt_network,
+    write_open_file,
+)
+from tests.support.vms.adoption import HOST, OUTSIDE, address_of, connect_to_lan, install_hooks
+from tests.support.vms.console import Console
+from tests.support.vms.hypervisor import Hypervisor, Nic
+from tests.support.vms.libvirt_networks import start_network
+from tests.support.waiting import until
+
+_SERVE_OUTSIDE = f"""
+rm -f /etc/resolv.conf; echo nameserver {OUTSIDE} >/etc/resolv.conf
+ip -n lan link set lo up; ip -n lan address add {SERVER}/32 dev eth0
+ip netns exec lan dnsmasq -C /dev/null --no-resolv --no-hosts --pid-file= --local=/#/ \
+    --host-record={SERVER_NAME},{SERVER}
+for port in {HTTP} {ECHO}; do
+    ip netns exec lan setsid busybox nc -ll -p $port -e cat </dev/null >/dev/null 2>&1 &
+done
+"""
+"""The hypervisor has its own /etc, and its processes end with it."""
+
+
+class Site:
+    """The design on one hypervisor. It starts with the open file, and `add_rules` applies the other."""
+
+    def __init__(self, host: Hypervisor, design: Design, origin: Origin) -> None:
+        self.host = host
+        self.stack = host.stack
+        self.design = design
+        self.origin = origin
+        self.file = host.directory / f"{NAME}.yaml"
+        self.has_rules = False
+        self.guests: dict[str, Console] = {}
+        install_hooks(host)
+        connect_to_lan(host)
+        host.run("sh", "-ec", _SERVE_OUTSIDE)
+        host.run("ip", "-n", "lan", "route", "add", design.subnet, "via", HOST)
+        self.stack.cli("up")
+        if origin is Origin.ADOPTED:
+            start_network(host, NAME, write_libvirt_network(design))
+            self._boot()
+            self.stack.cli("adopt", NAME, "--yes", "--output", str(self.file))
+        else:
+            self._apply(write_open_file(design, origin))
+            self._boot()
+        self._wait_until_well()
+        self.taps = {vm.name: host.tap(vm.name, vm.mac) for vm in design.vms}
+
+    def _boot(self) -> None:
+        source = () if self.origin is Origin.DECLARED else ("network", NAME)
+        for vm in self.design.vms:
+            self.host.define(vm.name, Nic(vm.mac, "dhcp", *source))
+            self.guests[vm.name] = self.host.start(vm.name)
+        for vm in self.design.vms:
+            guest = self.guests[vm.name]
+            guest.wait_for(" is ready")
+            until(lambda guest=guest, vm=vm: address_of(guest) == vm.address, f"{vm.name} has its lease")
+
+    def _apply(self, text: str) -> None:
+        self.file.write_text(text)
+        self.stack.apply(self.file)
+
+    def _wait_until_well(self) -> None:
+        def is_well() -> bool:
+            parts = self.stack.get("/health")
+            is_healthy = all(part["health"] in ("ok", "inactive") for part in parts)
+            nics = [nic for vm in self.stack.get("/vms") for nic in vm["nics"]]
+            statuses = [nic["status"] for nic in nics if nic["addresses"]]
+            return is_healthy and statuses == ["in-sync"] * len(self.design.vms) and self.stack.in_sync(NAME)
+
+        until(is_well, f"the {self.origin} VMs are plugged and reply")
+
+    def add_rules(self) -> None:
+        self._apply(write_file(self.design, self.origin))
+        self.has_rules = True
+        self._wait_until_well()
