@@ -59,7 +59,7 @@ def test_a_forward_to_an_address_is_told_to_name_the_vm():
 
 def test_a_forward_has_replies():
     paths = find_nat_paths(Expectations(with_web(FORWARDING).topology))
-    assert [(path.service, path.has_reply) for path in paths] == [("tcp 8080", True)]
+    assert [(path.service, path.has_reply) for path in paths] == [("tcp 8080", True), ("", True)]
 
 
 @pytest.mark.parametrize(

@@ -74,6 +74,7 @@ from vswitchctl.diagnostics.verification.view import (
 )
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
+from vswitchctl.model.document.nodes import external_bridges
 from vswitchctl.model.state.host_guard import GuardRule
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.health import HealthView, ReadHealth
@@ -440,9 +441,15 @@ class _Proof:
         if fault:
             self.blocked.add(fault, *_pair_of(path))
             return True
-        outside_network = topology.routers[path.router].outside or ""
-        uplinks = uplinks_of(topology, outside_network)
         endpoint = self._locate_endpoint(path.end)
+        if path.router:
+            outside_network = topology.routers[path.router].outside or ""
+            uplinks = list(uplinks_of(topology, outside_network))
+            receivers = {*uplinks, *list_outside_receivers(topology, outside_network)}
+        else:
+            outside_network = endpoint.network
+            uplinks = external_bridges(topology.nodes, outside_network)
+            receivers = set(uplinks)
         if path.incoming and len(uplinks) != 1:
             raise UserError(
                 "several hosts share the physical LAN, so any of them might receive the packets for an "
@@ -455,7 +462,6 @@ class _Proof:
         else:
             ingress = endpoint
             packet = outgoing_packet(path, endpoint)
-            receivers = {*uplinks, *list_outside_receivers(topology, outside_network)}
         carrier = _Carrier(self, paths, True)
         conversation = Conversation(carrier, Neighbours(carrier, self._known_macs))
         yield from conversation.resolve(ingress, *packet.addresses, None)
@@ -844,7 +850,7 @@ def _is_translated_correctly(walk: Walk, path: NatPath, *, is_shared_lan: bool) 
 
     Raise UserError if the translation happens beyond the trace.
     """
-    if path.incoming or path.traffic.version != 4:
+    if path.incoming or path.traffic.version != 4 or not path.router:
         return True
     if not walk.translations and is_shared_lan:
         raise UserError("another host on the physical LAN translates the source address of these packets")

@@ -17,11 +17,15 @@ TIMEOUT: Final = scaled(8.0)
 
 
 def look_up(namespace: str, server: str, name: str, version: int) -> tuple[str, list[str]]:
-    """Return the response code, such as NXDOMAIN, and the addresses. Raises Unreachable or UserError."""
+    """Return the response code, such as NXDOMAIN, and the addresses. Raises Unreachable or UserError.
+
+    Without a `namespace`, the query comes from the host itself.
+    """
     query = dns.message.make_query(name, "A" if version == 4 else "AAAA")
 
     def ask() -> dns.message.Message:
-        enter(namespace)
+        if namespace:
+            enter(namespace)
         return dns.query.udp_with_fallback(query, server, TIMEOUT)[0]
 
     try:
