@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
+from vswitchctl.api.tap_devices import name_tap_device
 from vswitchctl.changes.cluster_progress import ClusterOperations
 from vswitchctl.changes.feature_hooks import SwitchAccess
 from vswitchctl.changes.past.service import HistoryService
@@ -106,6 +107,7 @@ class Host:
         self.name = name
         self.inventory = ObservedService(name, store, loop, local_store, peers, process_problems)
         self.store = store
+        self.name_tap = partial(name_tap_device, loop, local_store.read)
         self.flows = FlowService(local_store, loop)
         self.planner = Planner(
             partial(read_including, store),

@@ -1,8 +1,8 @@
 """Look up objects by name on behalf of a tenant, ignoring the objects of other tenants."""
 
-from vswitchctl.errors import NotFound, UserError
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.topology.queries.tenants import TenantPart
-from vswitchctl.topology.queries.vm_references import named_ends
+from vswitchctl.topology.resolved.lookup import intent_of, match_endpoints
 
 
 def has_entity(ownership: dict[str, TenantPart], text: str, kinds: tuple[str, ...]) -> bool:
@@ -22,41 +22,15 @@ def has_entity(ownership: dict[str, TenantPart], text: str, kinds: tuple[str, ..
     return False
 
 
-def own_endpoint(ownership: dict[str, TenantPart], text: str) -> str:
-    """Look up one of the tenant's endpoints, and return its full name 'TOPOLOGY/ENDPOINT'.
-
-    The short name alone could also match another tenant's endpoint.
-    """
-    topologies = [
-        name for name in ownership if has_entity({name: ownership[name]}, text, ("interfaces", "nodes"))
-    ]
-    if not topologies:
-        return _vm_endpoint(ownership, text)
-    if len(topologies) > 1:
-        raise UserError(
-            f"endpoint '{text}' exists in several topologies: {', '.join(topologies)}",
-            f"write the endpoint as TOPOLOGY/ENDPOINT, for example {topologies[0]}/{text}",
-        )
-    prefix = f"{topologies[0]}/"
-    return prefix + text.removeprefix(prefix)
+def own_intent(ownership: dict[str, TenantPart]) -> Intent:
+    """Return the part of each topology in which the tenant's endpoints are looked up."""
+    return intent_of(*(owned.document for owned in ownership.values()))
 
 
-def _vm_endpoint(ownership: dict[str, TenantPart], text: str) -> str:
-    """Find the interface of a tenant's VM from a name of the form '[TOPOLOGY/]NETWORK/VM'.
-
-    Raise NotFound if no interface matches, and UserError if several interfaces match.
-    """
-    endpoints = []
-    for topology, owned in ownership.items():
-        spellings = dict.fromkeys((text, text.removeprefix(f"{topology}/")))
-        for name in spellings:
-            if "/" in name:
-                endpoints += [f"{topology}/{endpoint}" for endpoint in named_ends(owned.document, name)]
-    if not endpoints:
-        raise NotFound(f"unknown endpoint '{text}'")
-    if len(endpoints) > 1:
-        raise UserError(
-            f"the name '{text}' matches several endpoints",
-            f"use one of these endpoint names: {', '.join(endpoints)}",
-        )
-    return endpoints[0]
+def own_name(ownership: dict[str, TenantPart], text: str) -> str:
+    """Return a name for the tenant's endpoints that fits no other tenant's, or else the text itself."""
+    matches = match_endpoints(own_intent(ownership), text)
+    if len(matches) == 1:
+        return matches[0].full_name
+    nodes = {match.full_node_name for match in matches}
+    return nodes.pop() if len(nodes) == 1 else text

@@ -3,6 +3,7 @@
 from typing import Any, NamedTuple
 
 from vswitchctl.api_client.client import Client
+from vswitchctl.api_client.endpoint_lookup import match_interfaces
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.shell_words import shell_command
 
@@ -11,6 +12,7 @@ _KINDS = ("namespace", "tun")
 
 class LocalNamespace(NamedTuple):
     topology: str
+    name: str
     addresses: dict[str, str]
     """The first IP address of each node of the topology that has one."""
     resolv_conf: str
@@ -24,10 +26,12 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
     client.require_local()
     with client.tolerating_missing_hosts():
         nodes = client.get_json("/nodes")
+    if all(node["name"] != name for node in nodes):
+        name = next((interface.node for interface in match_interfaces(client, name)), name)
     for node in client.get_json("/nodes", host="."):
         if node["name"] == name and node["kind"] in _KINDS:
             return _describe(client, node, nodes)
-    named = [node for node in nodes if name and name in (node["name"], node["domain"])]
+    named = [node for node in nodes if node["name"] == name]
     namespaces = [node for node in named if node["kind"] in _KINDS]
     if namespaces:
         raise UserError(
@@ -49,7 +53,7 @@ def _describe(client: Client, node: dict[str, Any], nodes: list[dict[str, Any]])
     # A resolver believes its first server, which knows the short names of its own network.
     unserved = [other for other in nodes if not served or served[0]["network"] not in other["networks"]]
     hosts = [f"{address} {name}" for name, address in _addresses(unserved, topology).items()]
-    return LocalNamespace(topology, _addresses(nodes, topology), _resolv_conf(served), hosts)
+    return LocalNamespace(topology, node["name"], _addresses(nodes, topology), _resolv_conf(served), hosts)
 
 
 def _resolv_conf(interfaces: list[dict[str, Any]]) -> str:

@@ -39,5 +39,5 @@ def execute(
         namespace = find_namespace(client, node)
     if not literal:
         arguments = [namespace.addresses.get(word, word) for word in arguments]
-    os.environ["debian_chroot"] = node  # noqa: SIM112 - The prompts of Debian and Ubuntu show it.
-    become(node, [program, *arguments], namespace.resolv_conf, namespace.hosts)
+    os.environ["debian_chroot"] = namespace.name  # noqa: SIM112 - The prompts of Debian and Ubuntu show it.
+    become(namespace.name, [program, *arguments], namespace.resolv_conf, namespace.hosts)

@@ -8,10 +8,8 @@ from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import print_json
 from vswitchctl.cli.trace_live import EXIT_BLOCKED, watch
-from vswitchctl.cli.trace_source import find_source
 from vswitchctl.cli.trace_text import print_flows, print_probe, print_stages
-from vswitchctl.errors import NotFound, UserError
-lazy from vswitchctl.api_client.client import Client
+from vswitchctl.errors import UserError
 lazy from vswitchctl.model.views.trace import LIVE_SECONDS, LiveQuery, Protocol, TraceRequest, TraceView
 
 
@@ -185,7 +183,7 @@ def trace(
     the packet is refused or gets no answer, and 1 if it could not be sent or observed.
     """
     if live:
-        _watch(ctx, _live_query(ctx, source, to, packet), json, host)
+        watch(ctx, _live_query(ctx, source, to, packet), json, host)
         return
     if count is not None or timeout is not None:
         raise UserError("--count and --timeout work only together with --live", "add --live")
@@ -211,7 +209,7 @@ def trace(
         connection=connection,
     )
     with context.client(ctx, host) as client:
-        view = _trace(client, request, send)
+        view = client.one("POST", "/probes" if send else "/trace", TraceView, request)
     if json:
         print_json(view)
     elif verbose:
@@ -227,33 +225,6 @@ def trace(
         raise typer.Exit(1)
     if not view.delivered:
         raise typer.Exit(EXIT_BLOCKED)
-
-
-def _trace(client: Client, request: TraceRequest, send: bool) -> TraceView:
-    """Trace a packet. The source is first tried as a name, because a node's name may look like an address."""
-    path = "/probes" if send else "/trace"
-    try:
-        return client.one("POST", path, TraceView, request)
-    except NotFound:
-        found = find_source(client, request.source, request.packet)
-        if found is None:
-            raise
-    if request.version not in (None, found.version):
-        raise UserError(f"the source {request.source} is not an IPv{request.version} address", "omit --ip")
-    update = {"source": found.endpoint, "packet": found.packet, "version": found.version}
-    return client.one("POST", path, TraceView, request.model_copy(update=update))
-
-
-def _watch(ctx: typer.Context, query: LiveQuery, json: bool, host: str | None) -> None:
-    """Show live drops. Like `_trace`, try the source first as a name and then as an address."""
-    try:
-        watch(ctx, query, json, host)
-    except NotFound:
-        with context.client(ctx, host) as client:
-            found = find_source(client, query.source or "", query.packet)
-        if found is None:
-            raise
-        watch(ctx, query.model_copy(update={"source": found.endpoint, "packet": found.packet}), json, host)
 
 
 def _select_protocol(

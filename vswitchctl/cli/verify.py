@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from vswitchctl.api_client.endpoint_lookup import match_interfaces
 from vswitchctl.cli.common import context
 from vswitchctl.cli.common.context import JsonOption
 from vswitchctl.cli.common.output import error_line, print_json, progress, warning_line
@@ -150,7 +151,9 @@ def _add_probe_results(
     matrix = Expectations(client.topology(view.topology).document)
     with client.tolerating_missing_hosts():
         interfaces = client.list("/interfaces", InterfaceView, topology=view.topology)
-    sources, targets = _select(interfaces, request.source), _select(interfaces, request.to)
+    sources, targets = (
+        _select(client, view.topology, interfaces, text) for text in (request.source, request.to)
+    )
     declared = [[end for end in matrix.endpoints if end in chosen] for chosen in (sources, targets)]
     with progress("sending the probes"):
         probe, differences = probe_differences(matrix, declared[0], declared[1], request.limit)
@@ -163,12 +166,9 @@ def _add_probe_results(
         return add_vm_probes(lambda: context.client(ctx), view, cases, selected_vms, probe)
 
 
-def _select(interfaces: Sequence[InterfaceView], text: str | None) -> set[str]:
+def _select(client: Client, topology: str, interfaces: Sequence[InterfaceView], text: str | None) -> set[str]:
     """Return the interfaces that --from or --to names, with the precedence that the daemon uses."""
-    chosen = set()
-    for one in interfaces:
-        references = (f"{one.network}/{name}" for name in (one.name, one.node, one.domain))
-        if text in (None, one.name, one.node, *references):
-            chosen.add(one.name)
-    chosen = chosen or {one.name for one in interfaces if one.network == text}
-    return chosen or {one.name for one in interfaces if one.tenant == text}
+    chosen = interfaces if text is None else match_interfaces(client, text, topology)
+    chosen = chosen or [one for one in interfaces if one.network == text]
+    chosen = chosen or [one for one in interfaces if one.tenant == text]
+    return {one.name for one in chosen}

@@ -13,9 +13,9 @@ from vswitchctl.intent.joined_nics.notes import read_notes
 from vswitchctl.intent.joined_nics.rows import JoinedNicsCommand
 from vswitchctl.intent.reports.own_rows import read_joined_nics
 from vswitchctl.intent.topologies.tables import MEMBER
+from vswitchctl.model.document.interfaces import JoinedInterface
 from vswitchctl.model.state.joined_nics import JoiningNic
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 __all__ = ["connect"]
 

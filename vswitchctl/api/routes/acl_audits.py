@@ -38,7 +38,7 @@ async def acl_audit(
     endpoint: Endpoint, host: HostDep, waiting: WaitingDep, wide: Wide = False
 ) -> AclAuditView:
     """Return the traffic that an interface's ACLs would have denied on any host, and suggest rules for it."""
-    return await in_thread(waiting, partial(host.audit.read, endpoint, wide=wide))
+    return await in_thread(waiting, partial(host.audit.read, host.name_tap(endpoint), wide=wide))
 
 
 @router.delete("/acl-audits/{endpoint:path}")
@@ -51,4 +51,4 @@ async def clear_acl_audit(
     if "host" in request.query_params and not is_from_peer:
         raise UserError("an audit record can be cleared only on all hosts", "omit the parameter `host`")
     clear = host.audit.clear_here if is_from_peer else host.audit.clear
-    return await in_thread(waiting, partial(clear, endpoint))
+    return await in_thread(waiting, partial(clear, host.name_tap(endpoint)))

@@ -63,6 +63,7 @@ async def capture(
     is_from_host = bool(caller_of(request).host)
     if "host" in request.query_params and not is_from_host:
         raise UserError("a capture finds the endpoint's host by itself", "omit the parameter 'host'")
+    endpoint = host.name_tap(endpoint)
     stream = await in_thread(waiting, lambda: host.captures.start(endpoint, options, local_only=is_from_host))
     return _CaptureResponse(stream, options, waiting)
 

@@ -2,9 +2,10 @@
 
 from typing import Annotated
 
-from fastapi import Depends, Query
+from fastapi import Depends, Query, Request
 
 from vswitchctl.api.dependencies import HostDep
+from vswitchctl.api.fan_out import MERGED_HEADER
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
 from vswitchctl.drivers.conntrack.select import Leaving
@@ -14,6 +15,8 @@ router = noun_router("connections", "/connections")
 
 
 async def _query(
+    request: Request,
+    host: HostDep,
     topology: Annotated[str | None, Query()] = None,
     tenant: Annotated[
         str | None,
@@ -59,6 +62,9 @@ async def _query(
         ),
     ] = None,
 ) -> ConnectionQuery:
+    # A list of all hosts means the TAP device of the host that was asked first.
+    if interface and MERGED_HEADER not in request.headers:
+        interface = host.name_tap(interface)
     return ConnectionQuery(
         topology=topology,
         tenant=tenant,

@@ -282,7 +282,7 @@ async def flows(
     is_whole_list = query.limit is None and cursor is None
     if requested_sort is None and format == "ndjson" and is_whole_list:
         query = replace(query, sort="none")
-    queries = split_query(query, bridges, ports)
+    queries = split_query(query, bridges, [host.name_tap(port) for port in ports])
     reply_fields = set(FlowView.model_fields) - STRUCTURED_FIELDS if fields is None else _parse_fields(fields)
     if structured:
         reply_fields |= STRUCTURED_FIELDS

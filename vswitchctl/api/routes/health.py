@@ -98,7 +98,8 @@ async def status(
 ) -> StatusView:
     """Return the problems of the whole site, grouped by cause, each with a remedy."""
     return await in_thread(
-        waiting, lambda: read_status(host, peers_of(request), not is_of_one(request), name)
+        waiting,
+        lambda: read_status(host, peers_of(request), not is_of_one(request), name and host.name_tap(name)),
     )
 
 

@@ -115,7 +115,7 @@ async def traffic_history(
     ] = None,
 ) -> TrafficHistory:
     """List the periods in which some traffic was allowed or blocked, and the changes that began them."""
-    query = TrafficQuery(source, to, protocol, port)
+    query = TrafficQuery(host.name_tap(source), host.name_tap(to), protocol, port)
     return await in_thread(waiting, lambda: host.history_service.traffic(topology, query))
 
 

@@ -165,9 +165,23 @@ def nodes(host: HostDep, everywhere: EverywhereDep) -> tuple[NodeView, ...]:
 
 @router.get("/interfaces", tags=["nodes"])
 @access(tenants=True)
-def interfaces(host: HostDep, everywhere: EverywhereDep) -> tuple[InterfaceView, ...]:
+def interfaces(
+    host: HostDep,
+    everywhere: EverywhereDep,
+    endpoint: Annotated[
+        str | None,
+        Query(
+            description="Return only the interfaces with this name, IP address, MAC address or TAP device."
+        ),
+    ] = None,
+    topology: Annotated[str | None, Query()] = None,
+) -> tuple[InterfaceView, ...]:
     """List the interfaces of namespaces and VMs, with their addresses and their policy."""
-    return host.inventory.interfaces(everywhere=everywhere)
+    if endpoint is None:
+        return host.inventory.interfaces(everywhere=everywhere)
+    names = {match.full_name for match in host.inventory.find_endpoints(host.name_tap(endpoint), topology)}
+    views = host.inventory.interfaces(everywhere=everywhere)
+    return tuple(view for view in views if f"{view.topology}/{view.name}" in names)
 
 
 @router.get("/interfaces:short-names", tags=["nodes"])

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from fastapi import Query, Request
 
-from vswitchctl.api.dependencies import InventoryDep, caller_of
+from vswitchctl.api.dependencies import HostDep, InventoryDep, caller_of
 from vswitchctl.api.fan_out import EverywhereDep
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.inventory.network_map import network_map
 from vswitchctl.diagnostics.inventory.trace_ends import choose_ends
 from vswitchctl.model.views.map import NetworkMap, TraceEnds
 from vswitchctl.model.views.tokens import CallerView
+from vswitchctl.topology.resolved.lookup import intent_of
 
 router = noun_router("map")
 
@@ -27,12 +28,15 @@ def network_picture(request: Request, inventory: InventoryDep, everywhere: Every
 @router.get("/map:ends")
 @access(tenants=True)
 def trace_ends(
+    host: HostDep,
     inventory: InventoryDep,
-    source: Annotated[str, Query(description="A node, an interface or an IP address.")],
+    source: Annotated[str, Query(description="A node, an endpoint or an IP address.")],
     to: Annotated[str, Query(description="The destination, in the same forms.")],
 ) -> TraceEnds:
     """Choose the interfaces for a trace, if a node has several or if several tenants use an address."""
-    return choose_ends(network_map(inventory.details(everywhere=False), ""), source, to)
+    details = inventory.details(everywhere=False)
+    intent = intent_of(*(detail.document for detail in details))
+    return choose_ends(network_map(details, ""), intent, host.name_tap(source), host.name_tap(to))
 
 
 @router.get("/caller")

@@ -5,6 +5,7 @@ from fastapi import Request
 from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_thread
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.api.tap_devices import with_named_ends
 from vswitchctl.errors import UserError
 from vswitchctl.model.views.ping import PingRequest, PingView
 
@@ -22,4 +23,6 @@ async def ping(options: PingRequest, request: Request, host: HostDep, waiting: W
     is_from_host = bool(caller_of(request).host)
     if "host" in request.query_params and not is_from_host:
         raise UserError("a ping finds the endpoint's host by itself", "omit the parameter 'host'")
+    pairs = tuple(with_named_ends(host.name_tap, pair) for pair in options.pairs)
+    options = options.model_copy(update={"pairs": pairs})
     return await in_thread(waiting, lambda: host.pings.ping(options, local_only=is_from_host))

@@ -8,6 +8,7 @@ from vswitchctl.api.dependencies import HostDep, WaitingDep, caller_of, in_threa
 from vswitchctl.api.middleware.access_control import AUDIT
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.roles import access
+from vswitchctl.api.tap_devices import with_named_ends
 from vswitchctl.errors import Forbidden, UserError
 from vswitchctl.features.controllers.mininet.service import find_lab
 from vswitchctl.model.views.probe import PortReport, ProbeStep
@@ -26,7 +27,7 @@ async def probe(asked: TraceRequest, request: Request, host: HostDep, waiting: W
     def send() -> TraceView:  # The thread also logs if the client has gone.
         if find_lab(host.name, host.store.read, asked.source, asked.to):
             raise UserError("a probe cannot enter a lab that Mininet has built", "run ping in Mininet")
-        view, result = host.probes.probe(asked)
+        view, result = host.probes.probe(with_named_ends(host.name_tap, asked))
         packet = json.dumps(f"{view.topology}/{view.source} {view.forth.packet}")
         AUDIT.info("by=%s probed %s outcome=%s", json.dumps(caller_of(request).name), packet, result.outcome)
         return view.model_copy(update={"probe": result})

@@ -18,6 +18,7 @@ from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.problems import problem_of
 from vswitchctl.api.roles import access
 from vswitchctl.api.routes.operations import UNCOMPRESSED_HEADERS
+from vswitchctl.api.tap_devices import with_named_ends
 from vswitchctl.diagnostics.tracing.live_hosts import (
     MAX_HOSTS,
     Batches,
@@ -64,6 +65,7 @@ async def trace(request: TraceRequest, host: HostDep, tenant: TenantDep, waiting
     their health, and the trace stops at a fault that would lose the packet. If the topology blocks it, the
     result also names the generation that has ended its permission.
     """
+    request = with_named_ends(host.name_tap, request)
     if tenant is not None:  # The history names the users, the lines and the objects of all tenants.
         return await in_thread(waiting, lambda: tenant.trace(request))
     find = partial(find_lab, host.name, host.store.read, request.source, request.to)
@@ -163,6 +165,7 @@ async def live(
     copies no packets. Without the parameter `host`, the stream contains the dropped packets of all hosts.
     """
     query = LiveQuery(source=source, to=to, packet=packet, count=count, timeout=seconds)
+    query = with_named_ends(host.name_tap, query)
     batches, missing = await in_thread(waiting, lambda: _watch_drops(request, host, query))
     headers = {**UNCOMPRESSED_HEADERS, **unreachable(missing, request)}
     return StreamingResponse(

@@ -112,6 +112,8 @@ async def verify(
     peers: Peers = request.app.state.peers
     named_host = request.query_params.get("host", LOCAL_HOST_ALIAS)
     if named_host in (LOCAL_HOST_ALIAS, peers.host):
+        source = source and host.name_tap(source)
+        to = to and host.name_tap(to)
         progress = host.verification.verify(VerifyRequest(topology=name, source=source, to=to, limit=limit))
     else:
         progress = _verify_on_host(peers, named_host, request)

@@ -10,7 +10,7 @@ from vswitchctl.changes.vm_mtus import changing_mtus
 from vswitchctl.changes.vm_protection import disconnected_vm_warnings
 from vswitchctl.compiler.vm_nics import running_nics, vm_nics
 from vswitchctl.model.concerns import concerning
-from vswitchctl.model.document.interfaces import Interface, PortGroup
+from vswitchctl.model.document.interfaces import Interface, JoinedInterface, PortGroup
 from vswitchctl.model.document.networks import Network
 from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.placement import HOME, placement
@@ -24,7 +24,6 @@ from vswitchctl.topology.addresses.subnet_index import index_subnets
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.assigned_addresses import assignees
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 from vswitchctl.topology.resolved.endpoints import resolve_end
 
 

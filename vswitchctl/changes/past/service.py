@@ -14,9 +14,9 @@ from vswitchctl.changes.past.traced_packet import find_traffic, is_stopped_by_to
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.topologies.past import Past, Version
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.history import GenerationImpact, TraceHistory, TrafficHistory, TrafficQuery
+from vswitchctl.model.views.plan import OUTSIDE
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.reachability.addresses import VERSIONS
 from vswitchctl.reachability.ranges import Ranges
@@ -24,7 +24,7 @@ from vswitchctl.reachability.services import OF_VERSION, PINGS, connection_reque
 from vswitchctl.topology.adopted_networks import complete_for_model
 from vswitchctl.topology.dangling_references import DanglingReferences
 from vswitchctl.topology.joined_nics import with_joined_nics
-from vswitchctl.topology.similar_names import suggest_name
+from vswitchctl.topology.resolved.lookup import intent_of, unknown_endpoint
 
 _ABSENT_VMS: Final = "The history has no record of joined VMs, so it cannot judge a VM while it is absent"
 
@@ -87,11 +87,8 @@ class HistoryService:
                 reason = f"no stored generation of topology '{name}' has an endpoint '{end.name}'"
                 if present is None or any(network.libvirt for network in present.networks.values()):
                     reason += f". {_ABSENT_VMS}"
-                raise NotFound(
-                    reason,
-                    suggest_name(end.name, _list_endpoint_names(past), "the endpoints are:")
-                    or "give an endpoint, an IP address or 'outside'",
-                )
+                intent = intent_of(present) if present else {}
+                raise NotFound(reason, unknown_endpoint(intent, end.name, others=[OUTSIDE]).remedy)
         views = [search.describe(period) for period in periods]
         return TrafficHistory(topology=name, periods=tuple(reversed(views)), horizon=horizon)
 
@@ -179,11 +176,6 @@ def _refuse_pointless(traffic: Traffic) -> None:
     raise UserError(
         "the source, the destination and the traffic have no common IP version", "correct one of them"
     )
-
-
-def _list_endpoint_names(past: Past) -> set[str]:
-    ends = past.present.topology.endpoints() if past.present else ()
-    return {split_end(end).node for end in ends}
 
 
 def _count_current_life(past: Past) -> int:

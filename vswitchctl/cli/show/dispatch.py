@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import typer
 
+from vswitchctl.api_client.endpoint_lookup import match_interfaces
 from vswitchctl.cli.common.output import console, print_json
 from vswitchctl.cli.common.topology_argument import applied_names, is_file, may_be_file, topology_name
 from vswitchctl.cli.show import suggestions
@@ -26,6 +27,9 @@ LISTED_AS: Final = {"acls": "rules", "addresses": "subnets"}
 
 EMPTY_LISTS: Final = {"health": "parts", "nat": "NAT", "vms": "VMs", "acls": "ACLs"}
 """The word to print in the message for an empty list. For example, `show vms` prints 'no VMs'."""
+
+_OF_ENDPOINTS: Final = ("vms", "nodes", "interfaces", "addresses", "leases", "nat")
+"""The object types that any name of an endpoint can select."""
 
 _MAIN_TYPES: Final = (
     "topologies",
@@ -112,8 +116,24 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
     # `show TYPE list` lists all objects, unless one of them is named "list".
     elif name == "list":
         show_objects(ctx, site, plural, None, json)
+    elif selected := _select_by_endpoint(site, plural, views, name):
+        if noun.is_table:
+            _print_list(site, plural, selected, json, plural)
+        else:
+            print_matches(site, name, [Match(plural, view) for view in selected], json)
     else:
         raise _not_found_error(site, plural, views, name)
+
+
+def _select_by_endpoint(site: Site, plural: str, views: Sequence[Any], text: str) -> list[Any]:
+    """Return the objects of the endpoint that the daemon finds for a text, such as a MAC address."""
+    selected = []
+    for interface in match_interfaces(site.client, text, site.topology) if plural in _OF_ENDPOINTS else ():
+        for name in filter(None, (interface.name, interface.node, interface.domain)):
+            if found := CATALOG[plural].select(views, f"{interface.topology}/{name}"):
+                selected += (view for view in found if view not in selected)
+                break
+    return selected
 
 
 def _not_found_error(site: Site, plural: str, views: Sequence[Any], name: str) -> NotFound:
@@ -178,7 +198,11 @@ def _show_if_found(ctx: typer.Context, site: Site, word: str, json: bool) -> boo
     if is_file(word) or (may_be_file(word) and "." in word):
         print_topology(site, topology_name(site.client, word), json)
         return True
-    return False
+    interfaces = match_interfaces(site.client, word, site.topology)
+    matches = _search_all(site, f"{interfaces[0].topology}/{interfaces[0].node}") if interfaces else []
+    if matches:
+        print_matches(site, word, matches, json)
+    return bool(matches)
 
 
 def _names_to_suggest(site: Site) -> list[str]:

@@ -20,13 +20,13 @@ from typing import Final, NamedTuple
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.root_causes import group_by_cause, root_causes
 from vswitchctl.diagnostics.inventory.network_map import topology_map
+from vswitchctl.model.document.interfaces import JoinedInterface
 from vswitchctl.model.entity_id import Section, entity_id, split_entity
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import FAULTS, Health, HealthView, host_cause, switch_cause
 from vswitchctl.model.views.map import MapLink, MapNode
 from vswitchctl.model.views.object_health import ObjectHealth
 from vswitchctl.runtime.grouping import group_by, without_duplicates
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 TRANSPORT_KINDS: Final = frozenset({"uplink", "bond", "vlan", "tunnel", "link"})
 """The kinds of parts that carry the traffic between bridges and hosts."""

@@ -1,13 +1,13 @@
 """Choose the interfaces for a trace between two nodes or addresses, if a name or an address fits several."""
 
 from collections.abc import Iterator
-from contextlib import suppress
-from ipaddress import ip_interface
 from itertools import product
 from typing import NamedTuple
 
 from vswitchctl.errors import UserError
+from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.map import MapInterface, MapNode, NetworkMap, TraceEnds
+from vswitchctl.topology.resolved.lookup import match_addresses, match_endpoints, parse_address
 
 
 class _Candidate(NamedTuple):
@@ -23,12 +23,12 @@ class _Candidate(NamedTuple):
         return f"{self.node.topology}/{self.node.name}"
 
 
-def choose_ends(site: NetworkMap, source: str, to: str) -> TraceEnds:
+def choose_ends(site: NetworkMap, intent: Intent, source: str, to: str) -> TraceEnds:
     """Return the closest pair of interfaces. A text that fits none is left for the trace to explain."""
-    source_address = _parse_address(source)
-    to_address = _parse_address(to)
-    sources = list(_list_candidates(site, source_address or source))
-    destinations = list(_list_candidates(site, to_address or to))
+    source_address = parse_address(source)
+    to_address = parse_address(to)
+    sources = list(_list_candidates(site, intent, source_address or source))
+    destinations = list(_list_candidates(site, intent, to_address or to))
     if not sources:
         end = _choose_pair(to, destinations, [])[0] if destinations else None
         topology = end.node.topology if end else ""
@@ -46,18 +46,14 @@ def choose_ends(site: NetworkMap, source: str, to: str) -> TraceEnds:
     )
 
 
-def _parse_address(text: str) -> str:
-    """Return an address in its canonical form and without a prefix length, or '' for a name."""
-    with suppress(ValueError):
-        return str(ip_interface(text).ip)
-    return ""
-
-
-def _list_candidates(site: NetworkMap, text: str) -> Iterator[_Candidate]:
+def _list_candidates(site: NetworkMap, intent: Intent, text: str) -> Iterator[_Candidate]:
+    """Yield the interfaces that a text names, or the networks of a node that has none, such as an uplink."""
+    matches = match_addresses(intent, text) or match_endpoints(intent, text)
+    endpoints = {match.full_name for match in matches}
     for node in site.nodes:
         for interface in node.attachments or [MapInterface(end=node.name, network="")]:
             found = _Candidate(node, interface)
-            if text in (node.name, found.node_name, interface.end, found.name, *interface.addresses):
+            if found.name in endpoints or text in (node.name, found.node_name):
                 yield found
 
 

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.host_bridges import list_host_bridges
-from vswitchctl.diagnostics.tracing.hosts import Hosts, named_nodes
+from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.document.dns_names import parse_dns_name
 from vswitchctl.model.entity_id import Section
@@ -14,6 +14,7 @@ from vswitchctl.model.views.trace import LookupRequest, LookupView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.queries.adopted import find_libvirts_resolver
 from vswitchctl.topology.queries.dhcp import service_addresses
+from vswitchctl.topology.resolved.lookup import named_nodes
 lazy from vswitchctl.drivers.dnsmasq.service_lookup import look_up
 
 

@@ -16,12 +16,10 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.tracing.controlled.apps import Apps
 from vswitchctl.diagnostics.tracing.entry import Sender, find_entry, find_sender, not_connected
 from vswitchctl.diagnostics.tracing.site_faults import HostFaults, SiteFaults
-from vswitchctl.diagnostics.tracing.vm_names import vm_endpoints
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.links import link_id, link_name
 from vswitchctl.model.document.placement import is_here, is_switch, placement
 from vswitchctl.model.entity_id import EntityId, Section
-from vswitchctl.model.identifiers import split_end, split_qualified_name
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.state.resources import OvsBridgeSpec, OvsPortSpec, Owner, PortKey
@@ -41,6 +39,7 @@ from vswitchctl.pipeline.cookies import owners_of
 from vswitchctl.pipeline.datapath_text import ports_by_bridge
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.reconcile.passes import Outcome
+from vswitchctl.topology.resolved.lookup import named_nodes
 
 API = "/api/v1"
 
@@ -351,17 +350,3 @@ def build_host_names(bridges: Iterable[BridgeView], ports: Iterable[PortView]) -
         ofports={key: view.ofport for key, view in views.items() if view.ofport is not None},
         towards={key: view.towards for key, view in views.items() if view.towards},
     )
-
-
-def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return the nodes that match a name such as 'web1:eth0', 'TOPOLOGY/web1' or 'NETWORK/DOMAIN'."""
-    vms = vm_endpoints(intent, text)
-    if vms:
-        return [(stored, split_end(end).node) for stored, end in vms]
-    topology, name = split_qualified_name(text)
-    node = split_end(name).node
-    return [
-        (stored, node)
-        for stored in intent.values()
-        if topology in ("", stored.topology.name) and node in stored.topology.nodes
-    ]

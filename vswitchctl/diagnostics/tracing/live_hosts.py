@@ -10,12 +10,12 @@ import httpx
 from pydantic import ValidationError
 
 from vswitchctl.cluster.daemons.api_errors import error_from_problem, error_from_response
-from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.errors import InternalError, Unreachable, VswitchctlError
 from vswitchctl.model.document.placement import is_switch, placement
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.model.views.common import Problem
 from vswitchctl.model.views.trace import DroppedPacket, LiveQuery
+from vswitchctl.topology.resolved.lookup import named_nodes
 
 MAX_HOSTS: Final = 32
 """A live trace watches at most this many remote hosts. Each host needs a thread and a connection."""

@@ -5,6 +5,7 @@ from xml.sax.saxutils import escape
 
 from vswitchctl.drivers.libvirt.hooks import read_held_nics, write_held_nics
 from vswitchctl.model.derived import derived
+from vswitchctl.model.document.interfaces import JoinedInterface
 from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
@@ -13,7 +14,6 @@ from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.adopted import adopted_networks, has_rules, list_external_bridges
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 
 class HeldNics(HostSetting[str, str]):

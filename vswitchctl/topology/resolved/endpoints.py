@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.interfaces import Interface, JoinedInterface
 from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import Namespace, Node, Vm
 from vswitchctl.model.document.topology import Topology
@@ -48,6 +48,18 @@ class Endpoint(End):
     @property
     def mac(self) -> str:
         return self.topology.endpoint_mac(self.name)
+
+    @property
+    def domain(self) -> str:
+        """Return the name by which NETWORK/DOMAIN refers to the endpoint's VM, or '' if there is none."""
+        if isinstance(self.interface, JoinedInterface):
+            return self.interface.held_name
+        return self.node.domain if isinstance(self.node, Vm) else ""
+
+    @property
+    def portgroup(self) -> str:
+        """Return the port group that gives a joined NIC its settings, or '' if the file declares the NIC."""
+        return self.interface.portgroup if isinstance(self.interface, JoinedInterface) else ""
 
 
 def resolve_end(topology: Topology, name: str) -> End:

@@ -16,6 +16,7 @@ from vswitchctl.features.acl.audit.records import Record, RecordFiles, record_co
 from vswitchctl.features.dns_rules.views import recent_names
 from vswitchctl.intent.full_replica import Database
 from vswitchctl.intent.topologies.confirmations import read_with_unconfirmed
+from vswitchctl.model.document.interfaces import JoinedInterface
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import CountedFlow, cookie
 from vswitchctl.model.state.holders import Holder, InstalledHolders
@@ -28,7 +29,6 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.topology.queries.number_holders import holder_of
-from vswitchctl.topology.queries.vm_references import JoinedInterface
 
 LOG = logging.getLogger(__name__)
 

@@ -10,7 +10,6 @@ from typing import Final
 from urllib.parse import quote
 
 from vswitchctl.cluster.daemons.peers import Peers
-from vswitchctl.diagnostics.tracing.entry import find_endpoint
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import Conflict, Forbidden, RetryableError, Unreachable, VswitchctlError
 from vswitchctl.features.acl.audit.recorder import Recorder
@@ -21,6 +20,7 @@ from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.audit import AclAuditView, AuditEntryView, AuditRecordView, ClearedAuditView
 from vswitchctl.reconcile.handle import LoopHandle
+from vswitchctl.topology.resolved.lookup import find_endpoint
 
 ROUTE: Final = "/api/v1/acl-audits"
 

@@ -10,7 +10,6 @@ from typing import Final, cast
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
 from vswitchctl.diagnostics.flows.switch_stats import SwitchStatsService
-from vswitchctl.diagnostics.tracing.hosts import named_nodes
 from vswitchctl.diagnostics.tracing.trace import TraceService
 from vswitchctl.drivers.netlink.whole_stack import read_stack
 from vswitchctl.drivers.netns import naming_namespaces
@@ -33,6 +32,7 @@ from vswitchctl.reconcile.passes import Pass
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime import sandbox
 from vswitchctl.topology.resolved.endpoints import list_endpoints
+from vswitchctl.topology.resolved.lookup import named_nodes
 
 _RUN_DIRECTORY: Final = Path("/run/openvswitch")
 """Mininet's ovs-vsctl looks here, and a sandbox links it to its own Open vSwitch."""
