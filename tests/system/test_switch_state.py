@@ -105,7 +105,7 @@ def test_connections_are_those_of_conntrack_and_end_one_by_one(web: Stack, tmp_p
         assert (web.rundir / "ovs-vswitchd.pid").read_text() == pid
     refused = web.call("conns", "other")
     assert refused.returncode == 1 and "only for interfaces with ACLs" in refused.stderr
-    assert "no interface named 'wbe'" in web.call("conns", "wbe").stderr
+    assert "endpoint 'wbe' does not exist" in web.call("conns", "wbe").stderr
 
 
 def macs(stack: Stack, *arguments: str) -> list[Any]:

@@ -139,3 +139,14 @@ def test_a_kind_that_becomes_another(stack: Stack, tmp_path: Path) -> None:
     apply(stack, tmp_path, plain)
     assert "tun0" not in run("ip", "-n", "vpn", "-o", "link")
     assert run("ip", "-n", "vpn", "-o", "link", "show", "eth0") == before
+
+
+def test_a_trace_from_a_client_behind_it_starts_at_the_device(stack: Stack, tmp_path: Path) -> None:
+    routed = TOPOLOGY.replace('"fd00:1::/64"]}}', '"fd00:1::/64"], gateway: 10.1.0.1}}')
+    routed += "routers: {r: {tenant: red, networks: [web], routes: [{to: 10.8.0.0/24, via: 10.1.0.20}]}}\n"
+    apply(stack, tmp_path, routed)
+    with program():
+        until(pings, "the client behind the VPN answers")
+        traced = json.loads(stack.cli("trace", "10.8.0.77", "client", "--json"))
+    assert (traced["source"], traced["delivered"]) == ("vpn:eth0", True)
+    assert "10.8.0.77" in traced["forth"]["packet"]

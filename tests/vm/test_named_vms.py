@@ -38,7 +38,7 @@ def test_the_reports_follow_the_vms_that_join(host: Hypervisor, stack: Hyperviso
     assert f"note: the name web/web1 matches no VM yet ({file}:21, " in stack.cli("plan", str(file))
     assert "All is well." in stack.cli("status")
     assert incoming_paths(stack) == set()
-    assert "'web/web1' matches no VM" in stack.call("verify", "shop", "--from", "web/web1").stderr
+    assert "'web/web1' does not exist" in stack.call("verify", "shop", "--from", "web/web1").stderr
     stack.cli("trace", "client", "198.51.100.11", "--tcp", "80", code=2)
     stack.cli("trace", "client", "db", "--tcp", "5432", code=2)
 

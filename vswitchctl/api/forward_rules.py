@@ -6,7 +6,7 @@ from typing import NamedTuple
 from vswitchctl.features.acl.placement import choose_place, matches_everything
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.interfaces import PortGroup
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Topology, Written
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.views.rule_places import ForwardRule, ForwardRules
@@ -117,7 +117,7 @@ def _list_own(topology: Topology, receiver: _Receiver) -> Iterator[ForwardRule]:
             yield ForwardRule(acl=acl, index=position, ports=receiver.ports)
 
 
-def _find_missing(topology: Topology, receiver: _Receiver) -> ForwardRule | None:
+def _find_missing(topology: Written, receiver: _Receiver) -> ForwardRule | None:
     """Find the place for the missing rule, after the rules that block particular clients.
 
     A stateless rule would need another for the replies, so such a case is left to the warning of the plan.

@@ -35,7 +35,7 @@ def ask_other_hosts(peers: Peers, review: Review) -> Iterator[WarningView]:
     if not hosts:
         return iter(())
     change = review.change
-    document = TopologyDocument(topology=change.declared.topology)
+    document = TopologyDocument(topology=change.declared.declared)
     request = PlanRequest(lambda: Proposal(change.before, change.declared, change.after, kept=()))
     return _collect(PeerPlans(peers, _PLAN_QUESTION, hosts, document, request), peers, review)
 

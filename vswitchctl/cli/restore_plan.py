@@ -126,7 +126,7 @@ def _plan(client: Client, stored: Stored) -> PlanView:
 
 def _as_document(stored: Stored) -> TopologyDocument:
     """Return the document in the form in which the history returns it, which leaves the defaults unset."""
-    document = TopologyDocument(topology=stored.topology, sources=dict(stored.sources), exact=True)
+    document = TopologyDocument(topology=stored.declared, sources=dict(stored.sources), exact=True)
     return TopologyDocument.model_validate_json(document.model_dump_json(exclude_defaults=True))
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 
 from vswitchctl.model.document.assigned_addresses import split_entry
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Written
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import JoinedNic, libvirt_name
@@ -14,7 +14,7 @@ from vswitchctl.topology.resolved.endpoints import list_endpoints
 
 
 def find_unusable_addresses(
-    declared: Topology, nics: Iterable[JoinedNic], libvirt_networks: Iterable[LibvirtNetwork]
+    declared: Written, nics: Iterable[JoinedNic], libvirt_networks: Iterable[LibvirtNetwork]
 ) -> Iterator[Issue]:
     """Yield an error for each address of the file that is taken or outside libvirt's subnets."""
     with_leases = {name for name, network in declared.networks.items() if network.has_libvirt_leases}
@@ -47,7 +47,7 @@ def find_unusable_addresses(
 
 
 def _find_taken_by_interfaces(
-    declared: Topology, holders: Mapping[tuple[str, str], JoinedNic]
+    declared: Written, holders: Mapping[tuple[str, str], JoinedNic]
 ) -> Iterator[Issue]:
     for endpoint in list_endpoints(declared):
         for address in endpoint.interface.bare_ips:

@@ -4,21 +4,21 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from vswitchctl.model.document.nodes import Vm
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Written
 from vswitchctl.model.state.adopted_networks import AdoptedFacts
 from vswitchctl.model.state.domains import ObservedDomains
 from vswitchctl.model.state.joined_nics import is_ours, libvirt_name
 from vswitchctl.topology.queries.adopted import adopted_networks
 
 
-def find_adopted_facts(declared: Topology, domains: ObservedDomains) -> tuple[AdoptedFacts, ...]:
+def find_adopted_facts(declared: Written, domains: ObservedDomains) -> tuple[AdoptedFacts, ...]:
     """Return the facts of each adopted network, or none while libvirt does not reply."""
     if domains.silent:
         return ()
     return tuple(_describe(declared, name, domains) for name in adopted_networks(declared))
 
 
-def _describe(declared: Topology, name: str, domains: ObservedDomains) -> AdoptedFacts:
+def _describe(declared: Written, name: str, domains: ObservedDomains) -> AdoptedFacts:
     network = declared.networks[name]
     successors = tuple(sorted(set(_find_successors(declared, name, domains))))
     defined = domains.network(libvirt_name(name, network)) if network.libvirt else None
@@ -36,7 +36,7 @@ def _describe(declared: Topology, name: str, domains: ObservedDomains) -> Adopte
     )
 
 
-def _find_successors(declared: Topology, network: str, domains: ObservedDomains) -> Iterator[tuple[str, str]]:
+def _find_successors(declared: Written, network: str, domains: ObservedDomains) -> Iterator[tuple[str, str]]:
     """Follow a declared VM that was renamed or created again, if one VM has the MAC address of its NIC."""
     present = {name for domain in domains.domains for name in (domain.name, domain.uuid)}
     holders = defaultdict[str, set[str]](set)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Written
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.topology.checks.subject import Issue
@@ -11,7 +11,7 @@ from vswitchctl.topology.queries.adopted import has_rules
 from vswitchctl.topology.resolved.references import vm_references
 
 
-def find_unenforceable_rules(declared: Topology, nics: Iterable[JoinedNic]) -> Iterator[Issue]:
+def find_unenforceable_rules(declared: Written, nics: Iterable[JoinedNic]) -> Iterator[Issue]:
     """Yield an error for each such NIC with rules in its port group, or with a port forward."""
     for nic in nics:
         network = declared.networks.get(nic.network)

@@ -14,7 +14,7 @@ from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
 from vswitchctl.runtime.grouping import group_by
 
 
-def with_upgrade_keys(topology: Topology, keys: UpgradeKeys) -> Topology:
+def with_upgrade_keys[T: Topology](topology: T, keys: UpgradeKeys) -> T:
     if not keys:
         return topology
     return topology.model_copy(update=_sections_with(topology, keys, "value"))

@@ -204,8 +204,8 @@ def test_an_address_stands_for_its_endpoint(cli: CommandLine, api: Served) -> No
         assert cli.run("trace", address, "10.1.0.9").code == 0
         asked = api.service.traced[-1]
         assert (asked.source, asked.packet, asked.version) == (f"pair/{source}:eth0", packet, 4)
-    assert cli.run("trace", "--live", "10.1.0.1").code == 0
-    assert api.service.looked[-1].source == "pair/web1:eth0"
+    assert cli.run("trace", "10.1.0.1/24", "10.1.0.9/24").code == 0
+    assert (api.service.traced[-1].source, api.service.traced[-1].to) == ("pair/web1:eth0", "10.1.0.9")
     assert "no endpoint has the IP address 10.1.0.7" in cli.run("trace", "10.1.0.7", "web1").err
     assert "not an IPv6 address" in cli.run("trace", "10.1.0.1", "web2", "--ip", "6").err
     assert "both the source" in cli.run("trace", "10.1.0.1", "web2", "--packet", "ip_src=10.1.0.5").err
@@ -218,4 +218,4 @@ def test_an_address_of_two_tenants_is_ambiguous(cli: CommandLine, api: Served) -
     document["nodes"]["web2"] = namespace("10.1.0.1/24") | {"tenant": "blue"}
     document["nodes"]["web2"]["interfaces"]["eth0"]["network"] = "other"
     api.http.put("/topologies/pair", json={"topology": document}).raise_for_status()
-    assert "10.1.0.1: pair/web1:eth0, pair/web2:eth0;" in cli.run("trace", "10.1.0.1", "10.1.0.9").err
+    assert "these endpoints: pair/web1:eth0, pair/web2:eth0" in cli.run("trace", "10.1.0.1", "10.1.0.9").err

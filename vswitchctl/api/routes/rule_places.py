@@ -13,6 +13,7 @@ from vswitchctl.features.acl.placement import choose_place, list_users
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.nat import Ports
 from vswitchctl.model.views.rule_places import AclUser, ForwardRules, RulePlace
+from vswitchctl.topology.resolved.listed import as_listed
 from vswitchctl.topology.similar_names import suggest_name
 
 router = noun_router("topologies", "/topologies")
@@ -61,7 +62,7 @@ def forward_rules(
     ] = None,
 ) -> ForwardRules:
     """Return the ACL rules that a port forward lacks, and those that exist only for it."""
-    stored = host.inventory.stored(topology)
+    stored = as_listed(host.inventory.stored(topology))
     _require(topology, "router", router, stored.topology.routers)
     return judge_forward(stored, router, to, protocol, port or "", replaces)
 

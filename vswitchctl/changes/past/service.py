@@ -141,7 +141,8 @@ def _with_present_vms(past: Past, version: Version) -> Stored | None:
     home = present.home if present else ""
     stored = Stored(version.topology, version.entry.number, {}, version.sources, home=home)
     stored = DanglingReferences()(stored)
-    stored = replace(stored, topology=complete_for_model(stored.topology, present.adopted if present else ()))
+    completed = complete_for_model(stored.topology, present.adopted if present else ())
+    stored = replace(stored, topology=completed, document=stored.declared)
     if present is None:
         return stored
     return with_joined_nics(stored, place_nics(present, present.joined_nics, stored.topology))

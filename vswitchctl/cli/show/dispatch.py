@@ -127,7 +127,7 @@ def _show_named(ctx: typer.Context, site: Site, plural: str, name: str, json: bo
 
 def _select_by_endpoint(site: Site, plural: str, views: Sequence[Any], text: str) -> list[Any]:
     """Return the objects of the endpoint that the daemon finds for a text, such as a MAC address."""
-    selected = []
+    selected: list[Any] = []
     for interface in match_interfaces(site.client, text, site.topology) if plural in _OF_ENDPOINTS else ():
         for name in filter(None, (interface.name, interface.node, interface.domain)):
             if found := CATALOG[plural].select(views, f"{interface.topology}/{name}"):

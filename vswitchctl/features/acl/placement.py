@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from vswitchctl.model.document.acl import Rule
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Written
 from vswitchctl.model.views.rule_places import AclUser, RulePlace
 
 
-def list_users(topology: Topology) -> Iterator[AclUser]:
+def list_users(topology: Written) -> Iterator[AclUser]:
     for network_name, network in topology.networks.items():
         for name, group in network.portgroups.items():
             if group.acls:
@@ -41,7 +41,7 @@ def choose_index(rules: Sequence[Rule], new: Rule, before: int | None = None) ->
     return min(limits)
 
 
-def choose_place(topology: Topology, acls: Sequence[str], new: Rule, before: int | None = None) -> RulePlace:
+def choose_place(topology: Written, acls: Sequence[str], new: Rule, before: int | None = None) -> RulePlace:
     """Choose the least shared of some ACLs, and the position of a new rule in it.
 
     An ACL with rules for the direction is preferred, because the first such rule closes the direction.

@@ -42,7 +42,7 @@ def list_takeovers(topology: Topology, domains: ObservedDomains) -> Iterator[tup
 
 
 def convert_document(document: TopologyDocument, domains: ObservedDomains) -> TopologyDocument:
-    topology = document.topology
+    topology: Topology = document.topology
     for name, defined in list_takeovers(topology, domains):
         with suppress(ApplyError):
             topology = _convert(topology, name, defined, read_definition(defined))

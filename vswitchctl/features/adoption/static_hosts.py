@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from vswitchctl.drivers.libvirt.network_definition import KnownHost, add_static_hosts
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.document.topology import Written
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.domains import LibvirtNetwork
@@ -54,7 +54,7 @@ def _list_hosts(stored: Stored, name: str) -> Iterator[KnownHost]:
     yield from _list_declared_leases(stored.declared, name, nics)
 
 
-def _list_declared_leases(declared: Topology, network: str, nics: Iterable[JoinedNic]) -> Iterator[KnownHost]:
+def _list_declared_leases(declared: Written, network: str, nics: Iterable[JoinedNic]) -> Iterator[KnownHost]:
     """Yield each lease that is also its NIC's `ip`. Rules name that address, so no other VM may lease it."""
     leases = {(nic.mac, strip_prefix_length(text)) for nic in nics for text in nic.ip.split()}
     for end, interface in declared.endpoints().items():

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Any, NamedTuple, Self
+from typing import Annotated, Any, NamedTuple, NewType, Self
 
 from pydantic import (
     BeforeValidator,
@@ -379,6 +379,14 @@ class Topology(Entity):
         if interface is None:
             raise KeyError(end)
         return interface.mtu or self.networks[interface.network].mtu
+
+
+Written = NewType("Written", Topology)
+"""A topology as its file declares it, without joined VMs, migrations or libvirt's facts.
+
+Only such a topology may be stored, exported or compared with a file. An effective one would turn joined VMs
+into declared ones, which leave their port groups. Convert to this type only where a file or a row is read.
+"""
 
 
 def links_of(topology: Topology, node: str) -> Iterator[tuple[str, str, Link]]:

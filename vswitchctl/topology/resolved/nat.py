@@ -12,6 +12,7 @@ from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.topology.queries.assigned_addresses import certain_addresses
 from vswitchctl.topology.queries.nat import forward_address, inner_address, inner_network, outer_owner
+from vswitchctl.topology.queries.through_host import transit_addresses
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 from vswitchctl.topology.queries.vm_references import (
     VmName,
@@ -118,6 +119,11 @@ class NatEntry:
     @property
     def address_text(self) -> str:
         return str(IPv4Address(self.address))
+
+    @property
+    def is_on_host(self) -> bool:
+        """Check whether clients connect to the host's own address, for which `address` only stands in."""
+        return self.forward is not None and self.address_text in transit_addresses(self.topology)
 
     @property
     def entity(self) -> EntityId:

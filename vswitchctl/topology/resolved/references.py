@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from vswitchctl.model.document.dns_records import is_address
-from vswitchctl.model.document.topology import Topology, list_assertions
+from vswitchctl.model.document.topology import Topology, Written, list_assertions
 from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.joined_nics import JoinedNic
@@ -127,7 +127,7 @@ class VmReference:
     rivals: tuple[JoinedNic, ...]
 
 
-def vm_references(document: Topology, members: Iterable[JoinedNic]) -> tuple[VmReference, ...]:
+def vm_references(document: Written, members: Iterable[JoinedNic]) -> tuple[VmReference, ...]:
     """Find the libvirt VMs that match the references in a topology, such as 'web/web1'.
 
     Skip references that match only a VM from the topology file.
