@@ -12,7 +12,7 @@ from vswitchctl.errors import NotFound, UserError
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import JoinedNic
-from vswitchctl.model.views.tokens import CALLER, TenantName
+from vswitchctl.model.views.tokens import CALLER, tenant_name
 from vswitchctl.topology import load_text
 from vswitchctl.topology.joined_nics import with_joined_nics
 from vswitchctl.topology.resolved.lookup import find_endpoint, find_endpoints
@@ -92,7 +92,7 @@ def name_tap(device, text, tenant=None):
     nic = DomainInterface(mac=NIC.mac, type="network", device=device)
     domains = ObservedDomains((Domain("qemu:///system", "app", "uuid-a", "running", True, (nic,)),))
     loop = SimpleNamespace(domains=SimpleNamespace(read=lambda: domains))
-    with CALLER.set(SimpleNamespace(tenant=tenant and TenantName.parse(tenant))):
+    with CALLER.set(SimpleNamespace(tenant=tenant and tenant_name(tenant))):
         return name_tap_device(loop, lambda: INTENT, text)
 
 

@@ -56,7 +56,7 @@ def parse_address(text: str) -> str:
     return ""
 
 
-def _parse_mac(text: str) -> str:
+def parse_mac(text: str) -> str:
     return text.lower().replace("-", ":") if _MAC.fullmatch(text.lower()) else ""
 
 
@@ -98,7 +98,7 @@ def _by_allowed_address(topology: Topology, text: str) -> Iterator[str]:
 
 
 def _by_mac(topology: Topology, text: str) -> Iterable[str]:
-    mac = _parse_mac(text)
+    mac = parse_mac(text)
     found = [endpoint for endpoint in list_endpoints(topology) if endpoint.mac == mac] if mac else []
     # VLAN interfaces share the address of their NIC.
     untagged = [endpoint for endpoint in found if not tag_of(endpoint.device)]
@@ -189,7 +189,7 @@ def unknown_endpoint(intent: Intent, text: str, others: Collection[str] = ()) ->
     """Return the error for a text that names nothing. `others` has further names that the caller takes."""
     prefix, _, rest = text.partition("/")
     name = rest if rest and prefix in intent else text
-    if parse_address(name) or _parse_mac(name):
+    if parse_address(name) or parse_mac(name):
         remedy = "to list the addresses, run: vswitchctl show interfaces"
         return NotFound(f"no endpoint has the address {text}", remedy)
     names = set(others)
