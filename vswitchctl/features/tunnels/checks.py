@@ -18,8 +18,8 @@ def check_encryption_is_stated(subject: Subject) -> Iterator[Issue]:
         remedy = f"add 'encryption: wireguard' to overlay '{name}'"
         if not encrypted_overlays(topology):
             remedy += (
-                ", which needs the kernel datapath. If you trust everyone who can read or send packets "
-                "between the hosts, add 'encryption: none' instead"
+                ", which needs the kernel datapath. If only trusted systems can reach the network between "
+                "the hosts, add 'encryption: none' instead"
             )
         message = f"overlay '{name}' does not say whether its tunnels are encrypted"
         yield Issue(("nodes", name), message, remedy)
