@@ -16,7 +16,7 @@ active host's daemon need not run. A host that is about to give the gateway up, 
 like a standby host.
 
 The unused target MAC address of a standby host's request tells the active host for which gateway address it
-should repeat the request. Endpoints get the requests of other hosts as those of their local gateway.
+should repeat the request. To an endpoint, another host's request seems to come from its local gateway.
 """
 
 from collections.abc import Iterator, Sequence

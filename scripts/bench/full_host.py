@@ -17,7 +17,7 @@ storm_port_*_ms      The time from the request to start a VM until its first pin
 storm_late_max_ms    The longest time from libvirt's reply to that request until the VM's first ping.
 
 With OVN, a further host runs the same VMs, and takes turns with ours in each round and wave. Its figures
-begin with `ovn_`, and their CPU time is that of ovn-northd and ovn-controller. The last line is JSON.
+begin with `ovn_`, and count the CPU time of ovn-northd and ovn-controller. The last line is JSON.
 """
 
 import argparse

@@ -284,7 +284,7 @@ def start_ovn(stack: ExitStack, hosts: int, vms: int, members: int) -> Site:
 def measure_size(
     hosts: int, vms: int, rounds: Rounds, options: argparse.Namespace, peer: str
 ) -> dict[str, float]:
-    """Start our site and that of the peer, if there is one, and measure each task on both."""
+    """Start our site and the peer's site, if there is a peer, and measure each task on both."""
     label = f"{hosts}x{vms}"
     figures: dict[str, float] = {}
     with ExitStack() as stack:

@@ -291,8 +291,8 @@ def restore(
     """Restore the topologies, the tokens and the history from a backup, and discard the current data.
 
     All hosts then change their networks to match the restored topologies. The address of each joined VM is
-    reserved until the VM comes back, on any host. A token that was revoked after the backup stays revoked,
-    and one that this database does not know returns only with --with-tokens. The command first shows the plan
+    reserved until the VM comes back, on any host. A token that was revoked after the backup stays revoked.
+    A token that this database does not know returns only with --with-tokens. The command first shows the plan
     of each topology and what it cannot bring back, and asks for confirmation unless you give --yes or --json.
     It saves the previous contents in a file.
 

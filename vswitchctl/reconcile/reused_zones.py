@@ -16,8 +16,8 @@ steps.
 A zone is flushed only for a new holder, so neither a restart of the daemon nor deleted flows end a
 connection.
 
-A database that release 0.8.0 has written can have one zone for two holders that meet on a host. The one that
-already uses it keeps it, and the other stays blocked until it gets a free zone (docs/how-to/troubleshoot.md).
+A database that release 0.8.0 has written can have one zone for two holders that meet on a host. The present
+user keeps the zone, and the other stays blocked until it gets a free zone (docs/how-to/troubleshoot.md).
 """
 
 from collections.abc import Callable, Collection, Mapping

@@ -44,7 +44,7 @@ def is_inside() -> bool:
 def wait_for_start() -> None:
     """Wait while a new sandbox starts its switch and its daemon, and return at once anywhere else.
 
-    If the start has failed, the first caller gets a UserError. Later ones go on, so that `up` can try again.
+    If the start has failed, the first caller gets a UserError. Later callers do not, so `up` can retry.
     """
     if STARTER_VARIABLE in os.environ or not START_LOCK.exists():
         return

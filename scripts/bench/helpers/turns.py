@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 def take_turns[Side, Result](
     sides: Mapping[Side, Callable[[], Result]], rounds: int, *, warm_up: int = 1
 ) -> dict[Side, list[Result]]:
-    """Call each side once in each round, and return its results without those of the first `warm_up` rounds.
+    """Call each side once in each round, and return its results from after the `warm_up` rounds.
 
     The order is reversed after each round, so that a steady change of speed favours no side.
     """

@@ -12,7 +12,7 @@ from vswitchctl.errors import VswitchctlError
 class ReportStreamErrors:
     """ASGI middleware that appends a problem document to a stream that has failed.
 
-    The exception goes on to the server, which logs it and closes the connection. A client that ignores the
+    The exception reaches the server, which logs it and closes the connection. A client that ignores the
     document therefore still sees that the reply is incomplete.
     """
 

@@ -13,7 +13,7 @@ Most harms follow from the database alone. For the others, `Harm.list_risks` nam
 in question, from the two topologies. It is empty for an ordinary change, which therefore asks no host. The
 other hosts answer with their usual plan, and only the receiver of the request decides what needs consent.
 That is why a host of the previous release can take part. A host that does not reply must not block a change,
-because the change may be the repair. Its risks count as harm only where they say so.
+because the change may be the repair. A risk on that host counts as harm only if it is marked as assumed.
 
 These need no consent, because no user is there to give it, or because they return to a state that a user has
 already chosen: an unchanged topology, the daemon's own writes, a migration, `destroy`, a rollback and a

@@ -7,7 +7,7 @@
 
 The neighbouring modules define these terms:
 - A `Sender` is one end of the connection, with the port at which its packets enter (`entry.py`).
-- A `Sending` is a packet with that port and with its *goal*, which is where it must arrive. A `Leg` is a
+- A `Sending` is a packet with that port and with its *goal*, the place at which it must arrive. A `Leg` is a
   `Sending` with its outcome, and its `frame` has the headers after routing and NAT (`legs.py`).
 - The `Carrier` follows one `Sending` through the switches.
 

@@ -68,8 +68,8 @@ sends its replies to the host. The ACLs of both VMs apply as usual. ICMP errors 
 A connection that is older than the move has no such flow, and its server may send first. Just before a pass
 takes a NIC out of the Linux bridge, it therefore reads the translated connections from the host's conntrack,
 and lets the switch learn each one from a packet-out that goes nowhere. These flows count against the share of
-the unknown addresses. A connection beyond that share, or one that begins during the move itself, is reset if
-its server sends before its client does.
+the unknown addresses. A connection is reset if its server sends before its client does, and if it either
+exceeds that share or begins during the move itself.
 
 Each client NIC with a known address may have 4,096 such flows, and all other addresses share as many, so a
 guest fills only its own share unless it forges addresses. A flow ends 10 seconds after the server's FIN or

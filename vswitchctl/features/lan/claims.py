@@ -1,6 +1,6 @@
 """Ask a physical LAN before a change first takes an address on it.
 
-A router announces its addresses, so taking one that is in use diverts the traffic of every machine on the
+A router announces its addresses, so taking a used address diverts the traffic of every machine on the
 LAN. Only a user's change asks. After a boot or a failover the address is ours already, and waiting would
 prolong an outage. Nor is the address of a VM asked for, because the VM may be running there already.
 """

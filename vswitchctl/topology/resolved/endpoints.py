@@ -12,7 +12,7 @@ from vswitchctl.model.identifiers import split_end
 
 @dataclass(frozen=True, slots=True, eq=False)
 class End:
-    """What a name such as 'web1:eth0' or 'br-a' stands for. `node` is None if the topology lacks it.
+    """The object behind a name such as 'web1:eth0' or 'br-a'. `node` is None if the topology lacks it.
 
     `device` is the name of the interface, which for a VM begins with the MAC address of its NIC. It is empty
     if the name has only a node.

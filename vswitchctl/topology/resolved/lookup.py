@@ -126,7 +126,7 @@ def _match(intent: Intent, text: str, forms: Iterable[_Form]) -> list[Match]:
 def match_endpoints(intent: Intent, text: str, *, with_nics: bool = False) -> list[Match]:
     """Return the interfaces that a text names, if any. Raise UserError for an address of several nodes.
 
-    `with_nics` adds the NICs of VMs that only carry VLAN interfaces, and so are no interfaces themselves.
+    `with_nics` adds the NICs of VMs that only carry VLAN interfaces, and are in no network themselves.
     """
     matches = _match(intent, text, _NAMES)
     if matches:
@@ -167,7 +167,7 @@ def require_one(text: str, matches: list[Match]) -> Match:
 
 
 def named_nodes(intent: Intent, text: str) -> list[tuple[Stored, str]]:
-    """Return the nodes that a text names, which need not have interfaces. An address is no name."""
+    """Return the nodes that a text names, which need not have interfaces. An IP address names no node."""
     prefix, _, rest = text.partition("/")
     searched, name = ([intent[prefix]], rest) if rest and prefix in intent else (intent.values(), text)
     node = split_end(name).node

@@ -21,7 +21,7 @@ a handover.
 
 Handover in place of a stopped daemon
 -------------------------------------
-A host whose daemon is stopped is alive and keeps its VMs, but cannot hand over one that migrates away. The
+A host whose daemon is stopped is alive and keeps its VMs, but cannot hand over a VM that migrates away. The
 new host's `Arrival` row proves nothing, so each member asks the old host's libvirt once a second while the
 row waits. If the domain is undefined, shut off or only serving post-copy pages there, the member writes the
 same handover as for a dead host, unless two hosts claim the VM. Unlike probes, this protects a VM that never
