@@ -7,6 +7,8 @@ the user has left in the bridge on purpose.
 from collections.abc import Iterator
 
 from vswitchctl.features.adoption.candidates import Guest, list_candidates
+from vswitchctl.model.derived import derived
+from vswitchctl.model.document.node_index import index_nodes, nodes_of_type
 from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
@@ -27,28 +29,29 @@ def judge_later_vms(topology: Topology, intent: Intent, domains: ObservedDomains
     for network in adopted_networks(topology):
         if topology.networks[network].libvirt or not _has_common_rules(topology, network):
             continue
-        listed = _list_macs(intent)
         for candidate in list_candidates(domains, list_external_bridges(topology, network), ()):
             for guest in candidate.guests:
-                if guest.domain.runs and guest.nic.link_up and guest.nic.mac not in listed:
+                if guest.domain.runs and guest.nic.link_up and not _is_listed(guest.nic.mac, intent):
                     yield _describe(topology, network, candidate.bridge, guest)
 
 
+@derived("nodes", "acls")
 def _has_common_rules(topology: Topology, network: str) -> bool:
     """Check whether the ACL that `adopt` gives to all VMs has real rules. Any other is for chosen VMs."""
     if COMMON_ACL in open_acls(topology):
         return False
-    nics = (nic for vm in _list_vms(topology) for nic in vm.interfaces.values())
-    return any(nic.network == network and COMMON_ACL in nic.acls for nic in nics)
+    members = index_nodes(topology).members.get(network, ())
+    return any(type(node) is Vm and COMMON_ACL in node.interfaces[key].acls for _, key, node in members)
 
 
-def _list_macs(intent: Intent) -> set[str]:
-    """Return the NICs of all topologies. A VM that is created again keeps its node by its MAC address."""
-    return {mac for stored in intent.values() for vm in _list_vms(stored.topology) for mac in vm.nics}
+def _is_listed(mac: str, intent: Intent) -> bool:
+    """Look in all topologies. A VM that is created again keeps its node by its MAC address."""
+    return any(mac in _list_macs(stored.topology) for stored in intent.values())
 
 
-def _list_vms(topology: Topology) -> Iterator[Vm]:
-    return (node for node in topology.nodes.values() if isinstance(node, Vm))
+@derived("nodes")
+def _list_macs(topology: Topology) -> frozenset[str]:
+    return frozenset(mac for vm in nodes_of_type(topology, Vm).values() for mac in vm.nics)
 
 
 def _describe(topology: Topology, network: str, bridge: str, guest: Guest) -> Fault:
