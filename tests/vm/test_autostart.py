@@ -34,7 +34,7 @@ acls: {inbound: [{direction: in, action: allow}, {direction: out, action: deny}]
 def install_hooks(host):
     for driver in ("network", "qemu"):
         directory = host.machine.path(f"/etc/libvirt/hooks/{driver}.d")
-        directory.mkdir(parents=True)
+        directory.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / "vswitchctl/etc/libvirt-hook", directory / "vswitchctl")
 
 
@@ -113,7 +113,7 @@ def test_doctor_names_the_vms_that_start_unprotected(host, stack):
         return {warning["found"].split("'")[1]: warning["remedy"] for warning in warnings}
 
     stack.apply_text(TOPOLOGY)
-    host.define("old", Nic("52:54:00:aa:00:03", kind="bridge", source="theirs"))
+    host.define("old", Nic("52:54:00:aa:00:03", kind="bridge", source="theirs", openvswitch=True))
     define_with_autostart(host, stack, "vm1")
     define_with_autostart(host, stack, "vm2", extra="<port isolated='no'/>")
     until(lambda: remedies().keys() == {"vm1", "vm2"}, "doctor names the joined VMs")
@@ -124,3 +124,8 @@ def test_doctor_names_the_vms_that_start_unprotected(host, stack):
     until(lambda: remedies().keys() == {"old", "vm2"}, "doctor names the declared VM")
     assert "virsh autostart --disable old" in remedies()["old"]
     assert "<port isolated='no'/>" in remedies()["vm2"]
+
+    host.virsh("undefine", "old")
+    host.define("old", Nic("52:54:00:aa:00:03", kind="bridge", source="theirs"))
+    host.virsh("autostart", "old")
+    until(lambda: remedies().keys() == {"vm2"}, "the hook holds a NIC in a Linux bridge")

@@ -86,7 +86,7 @@ def test_the_hooks_protect_the_host_while_no_daemon_runs(host, stack):
     host.kill_libvirtd()
     for driver in ("network", "qemu"):
         directory = host.machine.path(f"/etc/libvirt/hooks/{driver}.d")
-        directory.mkdir(parents=True)
+        directory.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / "vswitchctl/etc/libvirt-hook", directory / "vswitchctl")
     host.start_libvirtd()
     host.virsh("net-start", "web", check=False)

@@ -23,6 +23,7 @@ NEEDS_CONSENT: Final = frozenset(
         "vm-mtu-changes",
         "vm-rejoins",
         "vm-renumbered",
+        "vm-starts-unfiltered",
     }
 )
 """The harm hits something that the change does not name. Each of these codes has a `Harm`."""
@@ -35,6 +36,7 @@ ASKED_FOR: Final = frozenset(
         "dns-forwarding-changes",
         "encryption-ends",
         "external-bridge",
+        "hook-installed",
         "host-network-opens",
         "mirror-between-tenants",
         "number-reused",

@@ -43,7 +43,7 @@ def install_hooks(host: Hypervisor) -> None:
     """Install the hooks as the package does. libvirtd looks for them only when it starts."""
     for driver in ("network", "qemu"):
         directory = host.machine.path(f"/etc/libvirt/hooks/{driver}.d")
-        directory.mkdir(parents=True)
+        directory.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / "vswitchctl/etc/libvirt-hook", directory / "vswitchctl")
     host.kill_libvirtd()
     host.start_libvirtd()

@@ -96,7 +96,10 @@ NICs that wait for their rules
 ------------------------------
 libvirt starts VMs before the daemon can plug them. The daemon therefore lists the NICs that have rules under
 `/var/lib/libvirt/vswitchctl`, and the libvirt hook locks their ports in the Linux bridge. The lock needs
-Linux 5.18, and ends when the daemon takes the device out of the bridge, so nothing has to undo it.
+Linux 5.18, and ends when the daemon takes the device out of the bridge, so nothing has to undo it. The
+list covers the declared NICs of all networks, whether or not they are adopted.
+
+On a host without the hook of the package, the daemon keeps a copy of its own (`holding_hook.py`).
 
 A DHCP and DNS service of the topology
 --------------------------------------

@@ -1,19 +1,29 @@
-"""Tell the libvirt hook which adopted NICs have rules, so that they wait for the daemon without a network."""
+"""Tell the libvirt hook which NICs have rules, so that they wait for the daemon without a network."""
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 from xml.sax.saxutils import escape
 
-from vswitchctl.drivers.libvirt.hooks import read_held_nics, write_held_nics
+from vswitchctl.compiler.vm_nics import vm_nics
+from vswitchctl.drivers.libvirt.hooks import has_qemu_driver, read_held_nics, write_held_nics
 from vswitchctl.model.derived import derived
-from vswitchctl.model.document.interfaces import JoinedInterface
-from vswitchctl.model.document.nodes import Vm
+from vswitchctl.model.document.node_index import nodes_of_type
+from vswitchctl.model.document.nodes import Bridge, Vm
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.model.entity_id import Section
+from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.model.entity_id import EntityId, Section, interface_id
+from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.adopted import adopted_networks, has_rules, list_external_bridges
+
+_ANY_SOURCE: Final = "<interface "
+
+_OTHER_VM: Final = "pass\t<uuid>"
+"""This begins a line that depends on libvirt's list of VMs, and not only on the topology."""
 
 
 class HeldNics(HostSetting[str, str]):
@@ -21,17 +31,23 @@ class HeldNics(HostSetting[str, str]):
 
     name = "the list of the NICs that wait for their rules"
     awaits_removal = True
+    check_interval = 60.0
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[str]]:
         wanted = {}
         for name, stored in inputs.intent.items():
-            networks = adopted_networks(stored.topology)
-            if networks and (text := _describe_held_nics(stored.topology)):
-                wanted[name] = Wanted(text, Owner(name, Section.NETWORKS.id(networks[0])))
+            if owner := find_owner(stored):
+                others = "" if inputs.domains.silent else _describe_other_vms(stored, inputs.domains)
+                wanted[name] = Wanted(others + _describe_held_nics(stored), owner)
         return wanted
 
     def read(self, wanted: Mapping[str, str], inputs: SettingInputs) -> Mapping[str, str]:
-        return read_held_nics()
+        if not has_qemu_driver():
+            return wanted
+        texts = read_held_nics()
+        if inputs.domains.silent:  # libvirt starts VMs before it replies, so these lines must stay.
+            return {name: _without_other_vms(text) for name, text in texts.items()}
+        return texts
 
     def apply(self, difference: Mapping[str, str | None], inputs: SettingInputs) -> dict[str, Problem]:
         for topology, text in difference.items():
@@ -39,32 +55,94 @@ class HeldNics(HostSetting[str, str]):
         return {}
 
 
-@derived("networks", "nodes", "acls", versions=1)
-def _describe_held_nics(topology: Topology) -> str:
-    """Return the file's text, or '' if no NIC has rules."""
-    entries = [entry for name in adopted_networks(topology) for entry in _list_entries(topology, name)]
-    lines = [f"{'hold' if is_held else 'pass'}\t{source}\t{nic}\n" for is_held, source, nic in entries]
-    return "".join(lines) if any(is_held for is_held, _, _ in entries) else ""
+def find_owner(stored: Stored) -> Owner | None:
+    """Return the first object of a topology that makes a VM wait, if there is one."""
+    entity = next(iter(list_held(stored.declared)), None)
+    return None if entity is None else Owner(stored.declared.name, entity)
 
 
-def _list_entries(topology: Topology, name: str) -> Iterator[tuple[bool, str, str]]:
-    """Yield whether a NIC is held, with two texts from its XML. The first entry that fits a NIC counts."""
-    network = topology.networks[name]
-    sources = [_attribute("bridge", bridge) for bridge in list_external_bridges(topology, name)]
-    if network.libvirt:  # The NIC of a network is recognised by its name, which outlasts the bridge's.
-        sources = [f"<source {source}" for source in sources]
-        sources.append(_attribute("network", libvirt_name(name, network)))
-    for node in topology.nodes.values():
-        interfaces = node.interfaces if type(node) is Vm else {}
-        for mac, nic in interfaces.items():
-            if nic.network == name and not isinstance(nic, JoinedInterface):
-                yield from (
-                    (has_rules(topology, nic), source, _attribute("address", mac)) for source in sources
-                )
+@derived("networks", "nodes", "links", "acls")
+def list_held(declared: Topology) -> Mapping[EntityId, tuple[str, str]]:
+    """Return the adopted networks whose port groups have rules, and the declared NICs that have some.
+
+    The values are the node and the MAC address of a NIC, and are empty for a network.
+    """
+    held = {}
+    for name in adopted_networks(declared):
+        if any(is_held for is_held, _ in _list_groups(declared, name)):
+            held[Section.NETWORKS.id(name)] = "", ""
+    vms = nodes_of_type(declared, Vm)
+    # The daemon never plugs any other NIC, so nothing would end its wait.
+    plugged = _list_plugged_ends(declared) if vms else set()
+    for name, node in vms.items():
+        for key, interface in node.interfaces.items():
+            mac = nic_of(key)
+            if f"{name}:{mac}" in plugged and not interface.bypass and has_rules(declared, interface):
+                held[interface_id(name, mac)] = name, mac
+    return held
+
+
+def _list_plugged_ends(declared: Topology) -> set[str]:
+    ends = set[str]()
+    for link in declared.links:
+        ends.update(end for end, other in link.ways if isinstance(declared.nodes.get(other), Bridge))
+    return ends
+
+
+def _list_groups(declared: Topology, name: str) -> Iterator[tuple[bool, str]]:
+    """Yield whether each port group of an adopted network has rules. The name '' stands for all others."""
+    network = declared.networks[name]
     for group in (*network.portgroups, "") if network.libvirt else ():
         _, settings = find_port_group(network, group)
-        is_held = settings is not None and has_rules(topology, settings)
+        yield settings is not None and has_rules(declared, settings), group
+
+
+@derived("networks", "nodes", "links", "acls", stored=("document",), versions=1)
+def _describe_held_nics(stored: Stored) -> str:
+    """Name a declared NIC only by its MAC address, so that it also waits after its VM was renamed."""
+    macs = [mac for _, mac in list_held(stored.declared).values() if mac]
+    entries = [(True, _ANY_SOURCE, _attribute("address", mac)) for mac in macs]
+    for name in adopted_networks(stored.declared):
+        entries += _list_adopted_entries(stored, name)
+    return "".join(f"{'hold' if is_held else 'pass'}\t{source}\t{nic}\n" for is_held, source, nic in entries)
+
+
+def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str, str]]:
+    """Yield whether a NIC is held, with two texts from its XML. The first entry that fits a NIC counts."""
+    declared = stored.declared
+    network = declared.networks[name]
+    if not network.libvirt:
+        return
+    # The NIC of a network is recognised by its name, which outlasts the bridge's.
+    bridges = list_external_bridges(stored.topology, name)
+    sources = [f"<source {_attribute('bridge', bridge)}" for bridge in bridges]
+    sources.append(_attribute("network", libvirt_name(name, network)))
+    for node in nodes_of_type(declared, Vm).values():
+        for mac, nic in node.interfaces.items():
+            if nic.network == name:  # A declared NIC does not get the rules of a port group.
+                yield from ((False, source, _attribute("address", mac)) for source in sources)
+    for is_held, group in _list_groups(declared, name):
         yield from ((is_held, source, group and _attribute("portgroup", group)) for source in sources)
+
+
+@derived("networks", "nodes", "links", "acls", stored=("document",), versions=1, variants=1)
+def _describe_other_vms(stored: Stored, domains: ObservedDomains) -> str:
+    """Exempt each VM that only shares a MAC address with a declared one, because it is never plugged."""
+    macs = {mac for _, mac in list_held(stored.declared).values() if mac}
+    if not macs:
+        return ""
+    own_nics = {(vm.domain.uuid, vm.nic.mac) for vm in vm_nics(stored.topology, domains)}
+    macs &= {mac for _, mac in own_nics}
+    lines = []
+    for domain in domains.domains:
+        for nic in domain.interfaces:
+            if nic.mac in macs and (domain.uuid, nic.mac) not in own_nics:
+                lines.append(f"{_OTHER_VM}{domain.uuid}\t{_attribute('address', nic.mac)}\n")
+    return "".join(sorted(lines))
+
+
+def _without_other_vms(text: str) -> str:
+    return "".join(line for line in text.splitlines(keepends=True) if not line.startswith(_OTHER_VM))
 
 
 def _attribute(name: str, value: str) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.feature_hooks import HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.compiler.vm_nics import running_nics
+from vswitchctl.features.adoption.holding_hook import STARTS_UNFILTERED, note_new_hook
 from vswitchctl.features.adoption.joining import describe_bridge_need
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
@@ -38,4 +39,8 @@ def _find_awaited_vms(plan: HostPlan) -> defaultdict[str, set[str]]:
     return names
 
 
-HOOKS = PlanHooks(plan_apply=lambda plan: ResourcePlan([], [], list(adoption_interruptions(plan))))
+HOOKS = PlanHooks(
+    plan_apply=lambda plan: ResourcePlan([], [], list(adoption_interruptions(plan))),
+    host_warnings=note_new_hook,
+    harms=(STARTS_UNFILTERED,),
+)

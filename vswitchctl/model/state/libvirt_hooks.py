@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 HELD_NICS: Final = Path("/var/lib/libvirt/vswitchctl")
-"""This folder has a file for each topology whose adopted NICs the hook must hold back."""
+"""This folder has a file for each topology whose NICs the hook must hold back."""
 
 SELINUX_BOOLEAN: Final = "virt_hooks_unconfined"
 """Fedora's policy lets virtnetworkd run a hook only with this boolean (policy/modules/contrib/virt.te)."""
