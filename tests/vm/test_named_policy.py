@@ -1,5 +1,6 @@
 """ACL peers, NAT and `allowed` for VMs that join by a network's name, checked with real packets."""
 
+from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.waiting import until
 
@@ -68,12 +69,20 @@ def test_rules_and_a_floating_ip_follow_the_name_of_a_vm(host: Hypervisor, stack
     stack.cli("verify", "site")
     console.close()
 
-    # The VM keeps its address under a similar name, but the references no longer match it.
+    # The VM stays under the references that named it, but a similar name does not match it.
     host.virsh("destroy", "Web+1")
-    host.virsh("domrename", "Web+1", "Web-1")
-    host.virsh("start", "Web-1")
-    until(lambda: pings("office", "10.1.0.100"), "the renamed VM has booted")
+    host.virsh("domrename", "Web+1", "shop1")
+    host.virsh("start", "shop1")
+    console = Console.when_there(host.console_path("Web+1"))
+    console.wait_for_shell()
+    until(lambda: host.pings(FLOATING), "the floating IP leads to the renamed VM")
+    assert console.succeeds("ping -c1 -W30 10.1.0.2")
+    stack.cli("trace", "shop1", "named")
+    stack.apply_text(TOPOLOGY.replace("web/Web+1", "web/shop1"))
+    assert host.answers(FLOATING) and console.succeeds("ping -c1 -W30 10.1.0.2")
+    stack.apply_text(TOPOLOGY.replace("web/Web+1", "web/Web-1"))
     assert not host.pings(FLOATING)
-    assert "blocked" in stack.cli("trace", "Web-1", "named", code=2)
-    host.virsh("destroy", "Web-1")
-    host.virsh("undefine", "Web-1")
+    assert "blocked" in stack.cli("trace", "shop1", "named", code=2)
+    console.close()
+    host.virsh("destroy", "shop1")
+    host.virsh("undefine", "shop1")

@@ -33,7 +33,7 @@ def find_unusable_addresses(
         path = ("networks", name, "addresses", entry)
         of_host = [ip_interface(text) for text in host_addresses.get(libvirt_name(name, network), ())]
         holder = holders.get((name, address))
-        if holder is not None and holder.domain_name != split_entry(entry)[0]:
+        if holder is not None and not holder.has_name(split_entry(entry)[0]):
             yield _taken(path, address, holder)
         elif any(own.ip == ip_address(address) for own in of_host):
             yield Issue(path, f"{address} is the address of the host", "choose another address")

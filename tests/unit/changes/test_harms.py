@@ -142,10 +142,10 @@ def test_an_outdated_write_is_told_so_first() -> None:
 
 
 def test_the_transaction_looks_again_if_another_write_has_come_first() -> None:
-    host = cluster()["hv1"]
+    host, other = cluster().values()
     filtered = host.intent["site"]
     unfiltered = SITE.replace("{acls: web}", "{}")
-    host.intent["site"] = with_joined_nics(prepared(request(unfiltered)), (NIC,))
+    host.intent["site"] = other.intent["site"] = with_joined_nics(prepared(request(unfiltered)), (NIC,))
     write = guard(host, request(unfiltered + DECLARED))
     write.check(None)
     basis = basis_of("site", replace(filtered, generation=2))

@@ -165,7 +165,7 @@ class JoinedNicRowBuilder:
         local = {
             (nic.domain, nic.mac): self._ranked_row(nic)
             for nic in sorted(self._nics)
-            if (nic.network, nic.exact_name or nic.name) in names
+            if (nic.network, nic.domain_name) in names or (nic.network, nic.name) in names
         }
         if not local:
             return {}

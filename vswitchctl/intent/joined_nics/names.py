@@ -21,7 +21,7 @@ Another host could store the largest 64-bit integer. Without the cap, adding 1 w
 
 
 def _name_of(nic: JoiningNic | JoinedNic) -> tuple[str, str]:
-    return nic.network, nic.exact_name or nic.name
+    return nic.network, nic.domain_name
 
 
 class NameRanks:

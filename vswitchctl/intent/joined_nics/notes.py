@@ -29,7 +29,7 @@ from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import MEMBER
 from vswitchctl.model.identifiers import strip_prefix_length
 from vswitchctl.model.state.adopted_networks import AdoptedFacts
-from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.joined_nics import JoinedNic, node_name
 from vswitchctl.model.state.migrated_vms import CLUSTER
 from vswitchctl.model.state.reservations import Reservation
 from vswitchctl.runtime.memo import function_cache
@@ -171,11 +171,13 @@ def lock_subjects(member: JoinedNic) -> tuple[str, ...]:
     """Return the names of the database locks that a VM NIC needs.
 
     There is one lock each for the VM's UUID, the VM's name, the MAC address, the conntrack zone and every IP
-    address.
+    address. A renamed VM also locks the former name that it keeps.
     """
+    former_names = [f"{NAME} {node_name(member.exact_name)}"] if member.new_name else []
     return (
         f"{VM} {member.domain}",
         f"{NAME} {member.name}",
+        *former_names,
         f"{MAC} {member.mac}",
         f"{ZONE} {member.zone}",
         *(f"{ADDRESS} {member.network} {strip_prefix_length(address)}" for address in member.ip.split()),

@@ -19,7 +19,7 @@ def release_vm(store: Database, judge: Callable[[str], Liveness], domain: str) -
     if freed:
         return ReleaseView(domain="", uuid="", nics=freed)
     rows = [row for stored in store.read().values() for row in stored.joined_nics]
-    uuids = {row.domain for row in rows if domain in (row.domain, row.domain_name)}
+    uuids = {row.domain for row in rows if domain == row.domain or row.has_name(domain)}
     if not uuids:
         raise NotFound(
             f"no VM with the name or UUID '{domain}' has joined a network by name, and no address is "
