@@ -12,9 +12,11 @@ from typing import Final
 from vswitchctl import durable
 from vswitchctl.distribution import locate_program
 from vswitchctl.drivers.libvirt.reload import reload_libvirt
+from vswitchctl.drivers.own_hook import delete_own_hook
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.state.libvirt_hooks import (
     HELD_NICS,
+    OWN_HOOK,
     SELINUX_BOOLEAN,
     SELINUX_REMEDY,
     HookFailure,
@@ -22,9 +24,6 @@ from vswitchctl.model.state.libvirt_hooks import (
 )
 
 HOOKS: Final = ("/etc/libvirt/hooks/network.d/vswitchctl", "/etc/libvirt/hooks/qemu.d/vswitchctl")
-
-OWN_HOOK: Final = Path("/etc/libvirt/hooks/qemu.d/vswitchctl-hold")
-"""The daemon owns this copy. Its name differs, so that the package never takes it for an edited file."""
 
 HOOK_SOURCE: Final = Path(__file__).parents[2] / "etc/libvirt-hook"
 
@@ -103,14 +102,6 @@ def install_own_hook() -> bool:
     except OSError as error:
         raise ApplyError(f"cannot install {OWN_HOOK}: {error.strerror}", _ALLOW_WRITE) from error
     return True
-
-
-def delete_own_hook() -> None:
-    """Raise OSError on failure. libvirt needs no reload, because it lists the directory for each call."""
-    if OWN_HOOK.exists():
-        durable.delete(OWN_HOOK)
-        with suppress(OSError):  # The directory has other hooks.
-            OWN_HOOK.parent.rmdir()
 
 
 def read_held_nics() -> dict[str, str]:

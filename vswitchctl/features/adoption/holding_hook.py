@@ -8,18 +8,18 @@ from typing import Final
 from vswitchctl.changes.feature_hooks import HostPlan
 from vswitchctl.changes.harms.harm import Harm, PlannedChange, Risk
 from vswitchctl.drivers.libvirt.hooks import (
-    OWN_HOOK,
     can_hold_nics,
-    delete_own_hook,
     find_hook_obstacle,
     has_qemu_driver,
     install_own_hook,
     serves_system_vms,
 )
+from vswitchctl.drivers.own_hook import delete_own_hook
 from vswitchctl.errors import ApplyError, VswitchctlError
 from vswitchctl.features.adoption.held_nics import find_owner, list_held
 from vswitchctl.model.concerns import Concern
 from vswitchctl.model.document.placement import HOME, placement
+from vswitchctl.model.state.libvirt_hooks import OWN_HOOK
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from vswitchctl import durable
-from vswitchctl.drivers.libvirt.hooks import delete_own_hook
+from vswitchctl.drivers.own_hook import delete_own_hook
 from vswitchctl.model.state.libvirt_hooks import HELD_NICS
 from vswitchctl.reconcile.purge import PurgeHooks
 

@@ -7,6 +7,9 @@ from typing import Final
 HELD_NICS: Final = Path("/var/lib/libvirt/vswitchctl")
 """This folder has a file for each topology whose NICs the hook must hold back."""
 
+OWN_HOOK: Final = Path("/etc/libvirt/hooks/qemu.d/vswitchctl-hold")
+"""The daemon owns this copy. Its name differs, so that the package never takes it for an edited file."""
+
 SELINUX_BOOLEAN: Final = "virt_hooks_unconfined"
 """Fedora's policy lets virtnetworkd run a hook only with this boolean (policy/modules/contrib/virt.te)."""
 
