@@ -24,6 +24,9 @@ _ND_HOP_LIMIT = 255
 
 _DONT_FRAGMENT = 2
 
+_USUAL_MSS = 1440
+"""The largest TCP segment that fits an MTU of 1500 with both IP versions (RFC 9293 section 3.7.1)."""
+
 _INTERNETWORK_CONTROL = 0xC0
 """The IPv4 type of service (ToS) value for ICMP error messages (RFC 1812 section 4.3.2.5)."""
 
@@ -90,10 +93,13 @@ def last_router_advertisement(sender: Station) -> bytes:
 def tcp_segment(
     sender: Station, receiver: Station, ports: tuple[int, int], *, seq: int, ack: int, flags: int, window: int
 ) -> bytes:
-    """Return a frame with an empty TCP segment. `ports` has the source port and the destination port."""
-    return _ip_frame(
-        sender, receiver, IPPROTO_TCP, tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window)
-    )
+    """Return a frame with an empty TCP segment. `ports` has the source port and the destination port.
+
+    A SYN has an MSS option like an ordinary client's, because many firewalls drop one without it.
+    """
+    options = [tcp.TCPOptionMaximumSegmentSize(_USUAL_MSS)] if flags & tcp.TCP_SYN else None
+    segment = tcp.tcp(*ports, seq=seq, ack=ack, bits=flags, window_size=window, option=options)
+    return _ip_frame(sender, receiver, IPPROTO_TCP, segment)
 
 
 def udp_datagram(sender: Station, receiver: Station, ports: tuple[int, int]) -> bytes:

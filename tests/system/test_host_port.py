@@ -133,6 +133,18 @@ def assert_only_the_host_arrives(guest):
     assert arriving_from(guest) == set()
 
 
+def test_a_probe_names_the_key_whose_rule_drops_the_reply_of_a_published_port(stack, apply):
+    probe = ("trace", "web1", "host", "--tcp", "5000", "--send")
+    publish = "type nat hook prerouting priority -100; tcp dport 5000 dnat ip to 172.17.0.2"
+    with masqueraded_guest():
+        run("nft", f"table inet guests {{ chain in {{ {publish}; }}; }}")
+        assert apply(OPEN).returncode == 0
+        until_addressed("web1")
+        assert "until node host has 'admit_forwarded: true'" in " ".join(stack.cli(*probe, code=2).split())
+        assert apply(OPEN.replace("host-port,", "host-port, admit_forwarded: true,")).returncode == 0
+        assert "refuses port 5000" in " ".join(stack.cli(*probe, code=2).split())
+
+
 def test_what_the_host_masquerades_enters_only_on_request_or_after_an_upgrade(stack, apply):
     trace = ("trace", "172.17.0.2", "web1", "--tcp", "8000")
     with masqueraded_guest() as guest:

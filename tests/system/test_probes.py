@@ -57,6 +57,12 @@ def test_a_listener_a_closed_port_and_an_echo(site, version):
     assert_verdict(probed(site, "web", "db", version=version), "answered", "", "db:eth0 answers the echo")
 
 
+@VERSIONS
+def test_a_probe_passes_a_firewall_that_demands_the_mss_of_an_ordinary_client(site, version):
+    with firewall("db", "tcp flags syn tcp option maxseg size 536-65535 accept; tcp flags syn drop"):
+        assert_verdict(probed(site, "web", "db", 80, version=version), "answered", "")
+
+
 def test_a_plain_trace_sends_nothing_and_mentions_the_option(site):
     with firewall("db", "tcp dport 80 counter"):
         assert "add --send" in site.cli("trace", "web", "db", "--tcp", "80")

@@ -11,7 +11,13 @@ from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.diagnostics.health.monitor import HealthMonitor
 from vswitchctl.diagnostics.probing.local_host import LocalProbes, limit_duration
 from vswitchctl.diagnostics.probing.plan import IS_LOST, ProbeFaults, check_request, find_obstacle, make_plan
-from vswitchctl.diagnostics.probing.verdict import Attempt, describe_attempt, judge, judge_size
+from vswitchctl.diagnostics.probing.verdict import (
+    Attempt,
+    describe_attempt,
+    judge,
+    judge_size,
+    name_closed_host_port,
+)
 from vswitchctl.diagnostics.tracing.outside_source import trace_any_source
 from vswitchctl.diagnostics.tracing.trace import Traced, TraceService
 from vswitchctl.diagnostics.verification.ping_pairs import ChosenPair
@@ -56,6 +62,7 @@ class ProbeService:
             attempts.append(self._attempt(make_plan(traced)).following(attempts[0]))
         last = attempts[-1]
         result = _add_health(self._conclude(request, attempts, faults), last, faults)
+        result = name_closed_host_port(result, last, traced.transcript.source.topology)
         return traced.view, result.model_copy(update={"observations": tuple(map(describe_attempt, attempts))})
 
     def _trace(self, request: TraceRequest, faults: ProbeFaults) -> Traced:

@@ -78,14 +78,18 @@ def recognise(frame: bytes, token: int) -> Sighting | None:
         return None
     if not fields:
         return None
-    return Sighting(destination_mac=frame[:6].hex(":"), source_mac=frame[6:12].hex(":"), **fields)
+    macs: dict[str, Any] = {"destination_mac": frame[:6].hex(":"), "source_mac": frame[6:12].hex(":")}
+    return Sighting(**(macs | fields))
 
 
 def _read_packet(ethertype: int, packet: bytes, token: int) -> dict[str, Any]:
     if ethertype == _ARP:
-        opcode, sender, target = struct.unpack_from("!6xH6x4s6x4s", packet)
-        kind = "question" if opcode == 1 and sender != target else "answer"
-        return {"kind": kind, "source": _format(sender), "destination": _format(target)}
+        opcode, mac, sender, target = struct.unpack_from("!6xH6s4s6x4s", packet)
+        addresses = {"source": _format(sender), "destination": _format(target)}
+        if opcode == 1 and sender != target:
+            return {"kind": "question", **addresses}
+        # A VRRP router announces the virtual MAC address in a frame from its own (RFC 9568 section 8.1.2).
+        return {"kind": "answer", "source_mac": mac.hex(":"), **addresses}
     if ethertype not in (_IPV4, _IPV6):
         return {}
     datagram = _read_ip(packet, ethertype == _IPV4)
@@ -142,7 +146,14 @@ def _read_icmp(datagram: _Datagram, token: int) -> dict[str, Any]:
         target = _format(*struct.unpack_from("16s", body))
         if kind == _SOLICITATION:
             return {"kind": "question", "destination": target}
-        return {"kind": "answer", "source": target}
+        return {"kind": "answer", "source": target, **_read_announced_mac(body[16:])}
+    return {}
+
+
+def _read_announced_mac(options: bytes) -> dict[str, str]:
+    """Read the option "target link-layer address" of an advertisement (RFC 4861 section 4.6.1)."""
+    if len(options) >= 8 and options[:2] == b"\x02\x01":
+        return {"source_mac": options[2:8].hex(":")}
     return {}
 
 

@@ -2,6 +2,8 @@
 
 from typing import Final, NamedTuple
 
+from vswitchctl.model.document.nodes import HostPort
+from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.views.probe import Outcome, PortReport, ProbePlan, ProbeResult, ProbeSide, Sighting
 from vswitchctl.shell_words import shell_command
 
@@ -146,6 +148,21 @@ def _judge_silence(attempt: Attempt, far: ProbeSide, echo: Attempt | None) -> Pr
     fault = _judge_questions(far, report, f"{far.end} receives the packet, but")
     causes += f", or its link is down, {slow}{_suspect_gateway(far, report)}"
     return fault or _result("silent", f"{told}: {causes}", far, f"{_RULES}; ip address; {_route_of(far)}")
+
+
+def name_closed_host_port(result: ProbeResult, attempt: Attempt, topology: Topology) -> ProbeResult:
+    """Begin a verdict of silence with our own rule, which drops what a host forwards into its port."""
+    plan = attempt.plan
+    if plan.far is None or result.outcome not in ("silent", "unanswered") or not attempt.far.first("probe"):
+        return result
+    name, _, _ = plan.far.end.partition(":")
+    node = topology.nodes.get(name)
+    is_answered_by_host = plan.is_at_guest and plan.ports is None
+    if not isinstance(node, HostPort) or node.admit_forwarded or is_answered_by_host:
+        return result
+    told = "if the host forwards the packet, as it does for a container's published port, vswitchctl drops"
+    told += f" the reply until node {name} has 'admit_forwarded: true'"
+    return result.model_copy(update={"sentence": f"{told}; otherwise, {result.sentence}"})
 
 
 def _judge_questions(side: ProbeSide, report: PortReport, subject: str) -> ProbeResult | None:

@@ -56,6 +56,18 @@ def test_a_frame_that_is_cut_short_never_means_something_else(frame: bytes, kind
     assert {recognise(frame[:length], TOKEN) for length in range(len(frame) + 1)} == {None, whole}
 
 
+def test_an_answer_gives_the_announced_mac_address_and_not_that_of_its_frame() -> None:
+    virtual = bytes.fromhex("00005e000107")
+    announcements = [
+        frames.arp_request(frames.Station(virtual, bytes([10, 0, 0, 1])), bytes([10, 0, 0, 1])),
+        frames.neighbour_advertisement(frames.Station(virtual, ip_address("fd00::1").packed), router=True),
+    ]
+    for frame in announcements:
+        sighting = recognise(frame[:6] + bytes.fromhex("020000000009") + frame[12:], TOKEN)
+        assert sighting is not None
+        assert (sighting.kind, sighting.source_mac) == ("answer", virtual.hex(":"))
+
+
 @st.composite
 def damaged_frames(draw: st.DrawFn) -> bytes:
     frame = bytearray(draw(st.sampled_from(SAMPLES))[0])
