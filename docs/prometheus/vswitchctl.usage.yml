@@ -7,17 +7,17 @@ groups:
       - record: node:vswitchctl_bytes:30d
         expr: >
           sum by (topology, tenant, tenant_id, node, direction) (
-            max_over_time(vswitchctl_interface_bytes_total[30d])
-              - max_over_time(vswitchctl_interface_bytes_total[7d] offset 30d)
-            or max_over_time(vswitchctl_interface_bytes_total[30d])
+            max without (instance, job) (max_over_time(vswitchctl_interface_bytes_total[30d]))
+              - max without (instance, job) (max_over_time(vswitchctl_interface_bytes_total[7d] offset 30d))
+            or max without (instance, job) (max_over_time(vswitchctl_interface_bytes_total[30d]))
           )
 
       - record: node:vswitchctl_outside_bytes:30d
         expr: >
           sum by (topology, tenant, tenant_id, node, direction) (
-            max_over_time(vswitchctl_interface_outside_bytes_total[30d])
-              - max_over_time(vswitchctl_interface_outside_bytes_total[7d] offset 30d)
-            or max_over_time(vswitchctl_interface_outside_bytes_total[30d])
+            max without (instance, job) (max_over_time(vswitchctl_interface_outside_bytes_total[30d]))
+              - max without (instance, job) (max_over_time(vswitchctl_interface_outside_bytes_total[7d] offset 30d))
+            or max without (instance, job) (max_over_time(vswitchctl_interface_outside_bytes_total[30d]))
           )
 
       - record: tenant:vswitchctl_bytes:30d

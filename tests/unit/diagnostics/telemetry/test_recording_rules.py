@@ -12,8 +12,10 @@ DAILY_VALUES = {
     'instance="hv2",started="2"': "_x9 70 80 90 _x28",  # Its first sample counts too.
     'instance="hv1",started="3"': "_x20 5 _ _ 8 _x16",  # A gap in the scrapes counts nothing again.
     'instance="hv3",started="0"': "999 _x39",  # It has ended before the month.
+    'instance="192.0.2.4:9100",started="5"': "2000+10x9 _x30",  # It had 2050 on day 5.
+    'instance="hv4",job="hosts",started="5"': "_x10 2100 2110 _x28",  # Its scrape target was renamed.
 }
-TOTAL = (1000 - 600) + 90 + 8
+TOTAL = (1000 - 600) + 90 + 8 + (2110 - 2050)
 
 
 @pytest.mark.full  # It needs promtool.
