@@ -1,7 +1,8 @@
 """What the daemon reads from the real rules of nftables and iptables."""
 
 import os
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address, ip_interface
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -10,13 +11,15 @@ from tests.support.commands import run
 from tests.support.samples.adoption import DEFAULT
 from vswitchctl.drivers import bridge_rules
 from vswitchctl.drivers.bridge_rules import find_bridge_rule, find_rule_for_ports
+from vswitchctl.drivers.bridged_drops.bridge import find_bypassed_rules
 from vswitchctl.drivers.firewall_chains import find_dropping_chains
-from vswitchctl.drivers.through_host.translated_ports import list_translated_ports, translates_into
+from vswitchctl.drivers.firewall_copy.questions import Entrance, LeadsBack, TakenPorts, ask
 from vswitchctl.errors import UserError
 from vswitchctl.features.adoption import draft
 from vswitchctl.features.adoption.candidates import Candidate
 from vswitchctl.model.state.host_network import HostNetwork
 from vswitchctl.model.state.resources import Device
+from vswitchctl.runtime.memo import clear_function_caches
 
 pytestmark = pytest.mark.ci
 
@@ -25,6 +28,7 @@ NFT_DNAT = "tcp dport 8080 dnat to 192.168.122.20:80"
 ALL = "-j DNAT --to 192.168.122.20"
 NFT_ALL = "dnat to 192.168.122.20"
 ALL_BUT_SSH = {"tcp 80", "udp 22", "udp 80"}
+ALL_PORTS = {"tcp 22", *ALL_BUT_SSH}
 SUB = "chain sub { dnat to 192.168.122.20; };"
 PORT_MAP = "map to {{ type inet_service : ipv4_addr; elements = {{ 8080 : {} }}; }};"
 
@@ -34,8 +38,25 @@ def empty_firewall():
     """Use a new namespace, because a table of iptables-legacy cannot be deleted."""
     with Path("/proc/thread-self/ns/net").open() as original:
         os.unshare(os.CLONE_NEWNET)
+        clear_function_caches()
         yield
         os.setns(original.fileno(), os.CLONE_NEWNET)
+
+
+@pytest.fixture
+def devices():
+    for name, address in (
+        ("eth0", "192.0.2.1/24"),
+        ("eth1", "198.51.100.1/24"),
+        ("virbr0", "192.168.122.1/24"),
+    ):
+        run("sh", "-ec", f"ip link add {name} up type bridge; ip address add {address} dev {name}")
+
+
+def list_taken(ports, addresses=("192.0.2.1",), devices=("eth0",)):
+    choices = product(devices, map(ip_address, addresses), ("tcp", "udp"), ports)
+    entrances = tuple(Entrance(*choice) for choice in choices)
+    return {f"{protocol} {port}" for protocol, port in ask(TakenPorts(entrances)).ports}
 
 
 def iptables(*rules, table="filter"):
@@ -105,9 +126,9 @@ def nft_bridge(rule, more=""):
         (nft_nat("dnat to numgen inc mod 2 map { 0 : 10.0.0.1, 1 : 192.168.122.20 }"), True),
     ],
 )
-def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules, leads_back):
+def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(devices, rules, leads_back):
     run("sh", "-ec", rules)
-    assert translates_into(ip_network("192.168.122.0/24"), "virbr0") == leads_back
+    assert ask(LeadsBack("virbr0", ip_interface("192.168.122.1/24"))) == leads_back
 
 
 @pytest.mark.parametrize(
@@ -170,10 +191,9 @@ def test_a_dnat_rule_counts_only_if_the_packets_of_the_bridge_can_reach_it(rules
         (nft_nat("iifname vmap { wg0 : jump sub }", f"chain sub {{ {NFT_DNAT}; }};"), set()),
     ],
 )
-def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rules, ports):
+def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(devices, rules, ports):
     run("sh", "-ec", rules)
-    found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
-    assert {f"{one.protocol} {port}" for one in found for port in one.ports} == ports
+    assert list_taken([range(1, 65536)]) == ports
 
 
 @pytest.mark.parametrize(
@@ -211,7 +231,7 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
             ALL_BUT_SSH,
         ),
         (nft_nat(f"tcp dport 22 ct state new return; {NFT_ALL}"), ALL_BUT_SSH),
-        (nat("PREROUTING -m mark --mark 7 -j RETURN", f"PREROUTING {ALL}"), set()),
+        (nat("PREROUTING -m mark --mark 7 -j RETURN", f"PREROUTING {ALL}"), ALL_PORTS),
         (nat("PREROUTING -p tcp --dport 22 -j RETURN", f"PREROUTING -p tcp --dport 1:99 {ALL}"), {"tcp 80"}),
         (nat(f"PREROUTING -p tcp ! --dport 22 -m multiport ! --dports 80,443 {ALL}"), set()),
         (nat(f"PREROUTING -p udp -m addrtype --dst-type LOCAL {ALL}"), {"udp 22", "udp 80"}),
@@ -220,22 +240,21 @@ def test_a_forwarded_port_is_found_on_the_way_to_a_dnat_rule_and_in_its_map(rule
         (nft_nat(f"fib daddr type local ip protocol udp {NFT_ALL}"), {"udp 22", "udp 80"}),
         (nft_nat(f"meta l4proto {{ tcp, udp }} th dport != 22 {NFT_ALL}"), {"tcp 80", "udp 80"}),
         (nft_nat(f"tcp dport vmap {{ 22 : accept }}; {NFT_ALL}"), ALL_BUT_SSH),
-        (nft_nat(f"tcp dport != 22 accept; {NFT_ALL}"), set()),
+        (nft_nat(f"tcp dport != 22 accept; {NFT_ALL}"), {"tcp 22", "udp 22", "udp 80"}),
         (nat("OUTPUT -j SUB", f"SUB {ALL}"), set()),
         (nft_nat(f"tcp dport 22 accept; {NFT_ALL}"), ALL_BUT_SSH),
         (nft_nat(f"meta mark 7 {NFT_ALL}"), set()),
         (nft_nat(f"tcp dport > 1000 {NFT_ALL}"), set()),
-        (nft_nat(f"ip saddr 10.0.0.7 {NFT_ALL}"), set()),
+        (nft_nat(f"ip saddr 10.0.0.7 {NFT_ALL}"), ALL_PORTS),
         (nft_nat("counter", SUB), set()),
     ],
 )
-def test_a_rule_without_a_port_counts_only_if_it_is_certain_to_forward_it(rules, ports):
+def test_a_rule_without_a_port_takes_the_ports_that_reach_it(devices, rules, ports):
     run("sh", "-ec", rules)
-    found = list_translated_ports([ip_address("192.0.2.1")], ["eth0"])
-    assert {f"{one.protocol} {port}" for one in found for port in (22, 80) if port in one.ports} == ports
+    assert list_taken([range(22, 23), range(80, 81)]) == ports
 
 
-def test_an_exemption_holds_only_for_its_own_address_and_device():
+def test_an_exemption_holds_only_for_its_own_address_and_device(devices):
     run(
         "sh",
         "-ec",
@@ -243,8 +262,7 @@ def test_an_exemption_holds_only_for_its_own_address_and_device():
     )
 
     def is_forwarded(addresses, devices):
-        found = list_translated_ports(list(map(ip_address, addresses)), devices)
-        return any(8080 in one.ports for one in found)
+        return bool(list_taken([range(8080, 8081)], addresses, devices))
 
     assert not is_forwarded(["192.0.2.2"], ["eth0"])
     assert is_forwarded(["192.0.2.1", "192.0.2.2"], ["eth0"])
@@ -363,12 +381,28 @@ def test_nothing_is_adopted_while_a_part_of_the_firewall_cannot_be_read(monkeypa
         ),
     ],
 )
-def test_an_adoption_names_the_chains_that_saw_the_bridges_packets(
-    monkeypatch, filtered, rule, versions, chain
-):
-    monkeypatch.setattr(draft, "filters_bridges", lambda version: version == filtered)
+def test_an_adoption_names_the_chains_that_saw_the_bridges_packets(devices, filtered, rule, versions, chain):
+    for version, name in ((4, "iptables"), (6, "ip6tables")):
+        run("sysctl", f"net.bridge.bridge-nf-call-{name}={int(version == filtered)}")
     run("sh", "-ec", rule)
-    assert [chain in note for note in list_notes_of_adoption()] == [True] * (filtered in versions)
+    found = find_bypassed_rules("virbr0", ["fd00:122::/64"], frozenset({"vnet3"}))
+    assert [str(drop.chain) for drop in found.drops] == [chain] * (filtered in versions)
+
+
+@pytest.mark.parametrize(
+    ("bridge", "rule", "is_found"),
+    [
+        ("virbr0", "ip6tables -P FORWARD DROP", False),  # The network has no IPv6.
+        ("virbr0", "iptables -t raw -A PREROUTING -d 10.7.0.2 -j DROP", False),
+        ("unnumbered", "iptables -t raw -A PREROUTING -d 10.7.0.2 -j DROP", True),
+        ("unnumbered", "iptables -t raw -A PREROUTING -d 192.0.2.2 ! -i eth0 -j DROP", False),
+        ("unnumbered", "ip6tables -A FORWARD -d 2001:db8::2 -j DROP", True),
+    ],
+)
+def test_a_rule_counts_if_the_vms_may_have_its_addresses(devices, bridge, rule, is_found):
+    run("sysctl", "net.bridge.bridge-nf-call-iptables=1", "net.bridge.bridge-nf-call-ip6tables=1")
+    run("sh", "-ec", f"ip link add unnumbered type bridge; {rule}")
+    assert bool(find_bypassed_rules(bridge, [], frozenset({"vnet3"})).drops) == is_found
 
 
 @pytest.mark.parametrize(

@@ -3,17 +3,19 @@
 import os
 import re
 import signal
+from ipaddress import ip_network
 
 import pytest
 
 from tests.support.commands import run
 from tests.support.waiting import until
+from vswitchctl.drivers.bridged_drops.traffic import Traffic
+from vswitchctl.drivers.bridged_drops.walk import walk_chains
 from vswitchctl.drivers.firewall_chains import find_dropping_chains
 from vswitchctl.drivers.netlink import bridge_guard, nftables_copy
 from vswitchctl.drivers.netlink.nftables_copy import find_owned_tables
 from vswitchctl.drivers.through_host.held_copy import HeldCopy, release_copies
 from vswitchctl.drivers.through_host.table import NAME, Table, list_ruleset
-from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.features.through_host.runtime import _describe_missing_copy
 
 pytestmark = pytest.mark.ci
@@ -144,6 +146,11 @@ def test_a_refused_table_for_linux_bridges_is_found_without_creating_one(monkeyp
     assert bridge_guard.find_refusal()
 
 
+def list_bridged_drops():
+    traffic = Traffic("br0", frozenset(), ip_network("192.0.2.0/24"))
+    return [str(found.chain) for found in walk_chains([traffic], [4])]
+
+
 def test_statements_that_nft_prints_as_text_can_be_read():
     rules = "update @seen { ip saddr : 1 }; udp dport 7 jump { drop; }"
     seen = "map seen { type ipv4_addr : mark; flags dynamic; }"
@@ -151,7 +158,7 @@ def test_statements_that_nft_prints_as_text_can_be_read():
     run("nft", f"table inet own {{ {seen}; {chain}; }}")
     try:
         assert find_dropping_chains("forward") == ([], [("inet", "own", "through")])
-        assert find_transit_chains([4]) == ["inet own through"]
+        assert list_bridged_drops() == ["inet own through"]
     finally:
         run("nft", "delete table inet own")
 
@@ -164,8 +171,8 @@ def test_a_firewall_that_is_loaded_after_the_copy_can_be_read(table, copy):
     # nft reads freed memory when it prints the copy, and only sometimes fails.
     assert [entry["table"]["name"] for entry in list_ruleset() if "table" in entry] == ["filter"]
     assert list(map(str, find_dropping_chains("forward").by_default)) == ["inet filter forward"]
-    assert find_transit_chains([4]) == ["inet filter forward"]
+    assert list_bridged_drops() == ["inet filter forward"]
     run("iptables", "-t", "nat", "-A", "PREROUTING", "-j", "DNAT", "--to", "192.0.2.1")
-    chains = find_transit_chains([4])
+    chains = list_bridged_drops()
     run("nft", "delete", "table", "ip", "nat")
     assert chains == ["inet filter forward"]

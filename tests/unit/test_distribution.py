@@ -101,7 +101,7 @@ def test_a_remedy_names_the_ruleset_that_the_distribution_loads(
 ) -> None:
     monkeypatch.setattr(platform, "freedesktop_os_release", lambda: release)
     remedy = host_firewall._accept_in(
-        Chain("inet", "filter", "forward"), [host_firewall._Rule("iif br0", "")]
+        Chain("inet", "filter", "forward"), [host_firewall._Match("iif br0", "")]
     )
     assert f" in {file} " in remedy.describe("Run")
 

@@ -62,9 +62,9 @@ def start_guests(host):
     return guests
 
 
-def adopt(host):
+def adopt(host, *options):
     file = host.directory / "adopted.yaml"
-    said = host.stack.cli("adopt", "default", "--yes", "--output", str(file))
+    said = host.stack.cli("adopt", "default", "--yes", "--output", str(file), *options)
     assert "port forward in its place" not in said
     return file.read_text()
 
@@ -139,7 +139,7 @@ def test_the_hosts_rules_for_bridges_hold_for_adopted_vms(host, stack):
 
     set_bridge_chain("input", f"ip saddr {OTHER} ip daddr {HOST} drop")
     host.run("nft", "add rule ip own through udp dport 7 jump { drop; }")  # nft has no JSON for this chain.
-    adopt(host)
+    adopt(host, "--accept", "firewall-bypassed")
     reaches(web, HOST)
     assert not pings_host(other)
     for hook, body in (

@@ -163,6 +163,7 @@ class Host:
             read_intent=local_store.read,
             read_names=self.flows.names,
             mac_table=self.mac_table,
+            read_acceptances=local_store.acceptances,
         )
         vm_check = check_on_request(lambda _: self.vms.check(), order=1060)
         recovery_checks = create_saved_intent_check(loop), create_vm_copy_check(loop)

@@ -71,10 +71,13 @@ def _excludes_device(statement: dict[str, Any], device: str, *keys: str) -> bool
 
 def find_rule_for_ports(bridge: str, ports: Collection[str]) -> NamedPort | None:
     """Return a rule that selects one of a bridge's ports by its name. Raises ApplyError."""
+    return next(list_rules_for_ports(bridge, ports), None)
+
+
+def list_rules_for_ports(bridge: str, ports: Collection[str]) -> Iterator[NamedPort]:
     for named in (*_list_nftables_ports(bridge), *_list_physdev_ports(bridge), *_list_hooked_ports()):
         if any(fnmatchcase(port, named.pattern) for port in ports):
-            return named
-    return None
+            yield named
 
 
 def _list_nftables_ports(bridge: str) -> Iterator[NamedPort]:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
+from textwrap import shorten
 from typing import Any, Final, NamedTuple
 
 from vswitchctl.distribution import locate_program
@@ -35,6 +36,19 @@ class Chain(NamedTuple):
 
     def __str__(self) -> str:
         return " ".join(self)
+
+
+class Rule(NamedTuple):
+    """A rule in the words of `program`, such as nft or iptables-legacy. A chain's policy has no text."""
+
+    chain: Chain
+    text: str
+    program: str = "nft"
+
+    def __str__(self) -> str:
+        subject = f"the rule '{shorten(self.text, 120)}' in" if self.text else "the policy of"
+        backend = f" of {self.program}" if self.program.endswith("-legacy") else ""
+        return f"{subject} chain {self.chain}{backend}"
 
 
 class BaseChain(NamedTuple):
@@ -123,21 +137,6 @@ def find_unreached(jumps: Collection[Jump]) -> set[Chain]:
         if reached.isdisjoint(unreached):
             return unreached
         unreached -= reached
-
-
-def find_obstacles(device: str) -> list[str]:
-    """Name the chains that drop forwarded IPv4 packets by default, unless a rule mentions the device."""
-    try:
-        of_iptables = [line for _, line in list_iptables_rules()]
-        rules = json.dumps([entry for entry in list_ruleset() if "rule" in entry])
-    except ApplyError:
-        return []  # The health check reports what the firewall drops.
-    chains = {chain for chain in find_dropping_chains("forward").by_default if chain.family != "ip6"}
-    if any(line.startswith(":FORWARD DROP") for line in of_iptables):  # nft cannot see the legacy backend.
-        chains.add(Chain("ip", "filter", "FORWARD"))
-    prefix, _, _ = device.partition("-")
-    is_mentioned = re.search(rf"{device}|{prefix}-?[*+]", " ".join((rules, *of_iptables)))
-    return [] if is_mentioned else sorted(map(str, chains))
 
 
 def list_iptables_rules(family: str = "ip") -> Iterator[tuple[Chain, str]]:

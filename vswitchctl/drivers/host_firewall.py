@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from vswitchctl.distribution import saved_ruleset
-from vswitchctl.drivers.firewall_chains import VERSIONS_OF_FAMILY, Chain, find_dropping_chains
+from vswitchctl.drivers.firewall_chains import VERSIONS_OF_FAMILY, Chain, Rule, find_dropping_chains
 from vswitchctl.drivers.netlink.nftables import NFPROTO_INET, NFPROTO_IPV4, has_chain, has_table
 from vswitchctl.shell_words import shell_command, shell_word
 
@@ -38,10 +38,11 @@ class Remedy(NamedTuple):
 
     def describe(self, request: str) -> str:
         """Return the text, which ends with the commands so that they are easy to copy."""
-        return " ".join((*self.notes, f"{request}: {'; '.join(self.commands)}"))
+        commands = [f"{request}: {'; '.join(self.commands)}"] if self.commands else []
+        return " ".join((*self.notes, *commands))
 
 
-class _Rule(NamedTuple):
+class _Match(NamedTuple):
     """The packets to accept, in the words of nft and of iptables."""
 
     nft: str
@@ -103,10 +104,10 @@ def describe_opening_ports(host: str = "", source: str = "") -> str:
     return f"{subject} runs {name}. {remedy.describe(request)}"
 
 
-def _port_rules(address: str, version: int) -> list[_Rule]:
+def _port_rules(address: str, version: int) -> list[_Match]:
     family = "ip" if version == 4 else "ip6"
     return [
-        _Rule(
+        _Match(
             f"{family} saddr {address} {protocol} dport {{ {', '.join(ports)} }}",
             f"-s {address} -p {protocol} -m multiport --dports {','.join(ports).replace('-', ':')}",
         )
@@ -126,12 +127,19 @@ def bridge_remedy(firewalls: list[Firewall], bridge: str, versions: list[int]) -
         "ufw": _ufw([f"ufw route allow in on {shell_word(bridge)} out on {shell_word(bridge)}"]),
         "firewalld": _firewalld(options, f"--delete-zone={zone}"),
     }
-    rule = _Rule(f'iifname "{bridge}" oifname "{bridge}"', f"-i {shell_word(bridge)} -o {shell_word(bridge)}")
+    rule = _Match(
+        f'iifname "{bridge}" oifname "{bridge}"', f"-i {shell_word(bridge)} -o {shell_word(bridge)}"
+    )
     return _forwarding_remedy(firewalls, by_firewall, [rule], versions, docker_versions=versions)
 
 
-def exit_remedy(firewalls: list[Firewall], device: str, versions: list[int]) -> Remedy:
-    """Return how to let the host forward the packets from and to a router with `through_host`."""
+def exit_remedy(
+    firewalls: list[Firewall], device: str, versions: list[int], drops: Sequence[Rule] = ()
+) -> Remedy:
+    """Return how to let the host forward the packets from and to a router with `through_host`.
+
+    `drops` has the rules that are known to drop them.
+    """
     # A policy applies to whole zones (firewalld.policies(5)), so the device gets a zone of its own.
     policy = f"{device}-in"
     options = [
@@ -148,18 +156,19 @@ def exit_remedy(firewalls: list[Firewall], device: str, versions: list[int]) -> 
         "firewalld": _firewalld(options, f"--delete-policy={policy} and then --delete-zone={device}"),
     }
     rules = [
-        _Rule(nft=f'iifname "{device}"', iptables=f"-i {device}"),
-        _Rule(nft=f'oifname "{device}"', iptables=f"-o {device}"),
+        _Match(nft=f'iifname "{device}"', iptables=f"-i {device}"),
+        _Match(nft=f'oifname "{device}"', iptables=f"-o {device}"),
     ]
-    return _forwarding_remedy(firewalls, by_firewall, rules, versions, docker_versions=[4])
+    return _forwarding_remedy(firewalls, by_firewall, rules, versions, docker_versions=[4], drops=drops)
 
 
 def _forwarding_remedy(
     firewalls: list[Firewall],
     by_firewall: dict[Firewall, Remedy],
-    rules: list[_Rule],
+    rules: list[_Match],
     versions: list[int],
     docker_versions: list[int],
+    drops: Sequence[Rule] = (),
 ) -> Remedy:
     """Return the remedy for the named firewalls and for all other chains that drop forwarded packets."""
     remedies = [by_firewall[name] for name in firewalls if name in by_firewall]
@@ -175,14 +184,41 @@ def _forwarding_remedy(
     if "ufw" in firewalls or "Docker" in firewalls:
         # These programs use the chains of iptables, which the remedies above already open.
         chains = [chain for chain in chains if not chain.is_of_iptables]
-    if not remedies and not chains:
+    if not (remedies or chains or drops):
         # No chain drops by default, so the suspects are the chains that drop only some packets.
         chains = _for_versions(dropping.selectively, versions)
     remedies += [_accept_in(chain, rules) for chain in chains]
+    for drop in drops:
+        is_opened = drop.chain in chains and not drop.program.endswith("-legacy")
+        if not (is_opened or _is_default_of(firewalls, drop)):
+            remedies.append(_accept_before(drop, rules))
     if not remedies:
         # No visible rule drops, so assume iptables-legacy, whose rules are not visible.
         remedies = [_iptables("FORWARD", version, rules) for version in versions]
     return _join(remedies)
+
+
+def _is_default_of(firewalls: list[Firewall], drop: Rule) -> bool:
+    """Check whether a rule belongs to a program that has a remedy of its own."""
+    if drop.chain.table == "firewalld":
+        return "firewalld" in firewalls
+    if drop.chain.table != "filter" or drop.program.endswith("-legacy"):
+        return False
+    is_in_forward = drop.chain.is_of_iptables
+    if "Docker" in firewalls:
+        return is_in_forward or drop.chain.name.startswith(("DOCKER", "ufw"))
+    return "ufw" in firewalls and (is_in_forward or drop.chain.name.startswith("ufw"))
+
+
+def _accept_before(drop: Rule, rules: list[_Match]) -> Remedy:
+    chain = drop.chain
+    if drop.program == "nft":
+        return _accept_in(chain, rules)
+    if chain.table == "filter" and chain.family in VERSIONS_OF_FAMILY:
+        backend = "-legacy" if drop.program.endswith("-legacy") else ""
+        return _iptables(chain.name, VERSIONS_OF_FAMILY[chain.family][0], rules, backend)
+    # The other tables mostly act before the routing, where a rule cannot name the outgoing device.
+    return Remedy([], [f"Change {drop}, so that it lets these packets pass."])
 
 
 def _for_versions(chains: list[Chain], versions: list[int]) -> list[Chain]:
@@ -195,7 +231,7 @@ def _join(remedies: Iterable[Remedy]) -> Remedy:
     for remedy in remedies:
         commands += remedy.commands
         notes += remedy.notes
-    return Remedy(commands, list(dict.fromkeys(notes)))
+    return Remedy(list(dict.fromkeys(commands)), list(dict.fromkeys(notes)))
 
 
 def _ufw(commands: list[str]) -> Remedy:
@@ -207,16 +243,16 @@ def _firewalld(options: list[str], undo: str) -> Remedy:
     return Remedy([*commands, RELOAD], [f"The change to firewalld is permanent. To undo it, use {undo}."])
 
 
-def _iptables(chain: str, version: int, rules: list[_Rule]) -> Remedy:
-    program = "iptables" if version == 4 else "ip6tables"
+def _iptables(chain: str, version: int, rules: list[_Match], backend: str = "") -> Remedy:
+    program = ("iptables" if version == 4 else "ip6tables") + backend
     note = (
         "To keep the rules after a reboot, add the commands to your boot scripts. To undo them, repeat the "
         "commands with -D instead of -I."
     )
-    return Remedy([f"{program} -I {chain} {rule.iptables} -j ACCEPT" for rule in rules], [note])
+    return Remedy([f"{program} -I {shell_word(chain)} {rule.iptables} -j ACCEPT" for rule in rules], [note])
 
 
-def _accept_in(chain: Chain, rules: list[_Rule]) -> Remedy:
+def _accept_in(chain: Chain, rules: list[_Match]) -> Remedy:
     """Return the remedy for one chain, because an `accept` in any other table would not help."""
     if chain.is_of_iptables:
         return _iptables(chain.name, VERSIONS_OF_FAMILY[chain.family][0], rules)

@@ -32,10 +32,7 @@ _HOST = HostNetwork(interfaces=(HostInterface("br0", addresses=(IPv4Interface("1
 
 def _write(candidate: Candidate) -> StarterView:
     device = Device(tap=False, mac="52:54:00:0a:cd:21", mtu=1500, up=True, addresses=frozenset())
-    with (
-        patch.object(draft, "find_transit_chains", return_value=[]),
-        patch.object(draft, "find_rule_for_ports", return_value=None),
-    ):
+    with patch.object(draft, "find_rule_for_ports", return_value=None):
         return draft.write_draft(candidate, device, _HOST, ())
 
 

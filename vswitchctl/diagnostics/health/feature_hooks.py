@@ -12,6 +12,7 @@ from vswitchctl.diagnostics.inventory.mac_table import MacTableService
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.feature import Hooks
 from vswitchctl.model.health_parts import PartKind
+from vswitchctl.model.state.acceptances import Acceptances
 from vswitchctl.model.state.intent import Intent, Stored
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.settings import Settings
@@ -28,6 +29,7 @@ class HealthSources:
     read_intent: Callable[[], Intent]
     read_names: Callable[[], HostNames]
     mac_table: MacTableService
+    read_acceptances: Callable[[], Acceptances] = dict
 
 
 @dataclass(frozen=True, slots=True)

@@ -277,7 +277,7 @@ def list_routes(prefixes: Prefixes) -> list[ListedRoute]:
     names = dict(socket.if_nameindex())
     routes = []
     for version in {prefix.version for prefix in prefixes}:
-        for body in _dump_affordable_routes(FAMILIES[version]):
+        for body in dump_affordable_routes(FAMILIES[version]):
             family, length, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(body)
             is_cached = flags & RTM_F_CLONED
             if family != FAMILIES[version] or not length or is_cached:
@@ -296,7 +296,7 @@ def list_routes(prefixes: Prefixes) -> list[ListedRoute]:
     return routes
 
 
-def _dump_affordable_routes(family: int) -> list[bytes]:
+def dump_affordable_routes(family: int) -> list[bytes]:
     with closing(Channel(0)) as channel:
         everything = dump_request(rtnl.RTM_GETROUTE, _RouteHeader(family).pack())
         bodies = list(islice(channel.stream(everything, "routes"), MAX_ROUTES + 1))
@@ -448,7 +448,7 @@ def list_next_hops() -> set[NextHop]:
     names = dict(socket.if_nameindex())
     hops = set()
     for family in FAMILIES.values():
-        for body in _dump_affordable_routes(family):
+        for body in dump_affordable_routes(family):
             header = _parse_header(body)
             if header.family != family or header.protocol == PROTOCOL:
                 continue

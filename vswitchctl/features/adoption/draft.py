@@ -1,12 +1,10 @@
 """Write the topology file that adopts a libvirt network or a Linux bridge."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from itertools import chain, count
 from typing import Any, Final
 
 from vswitchctl.drivers.bridge_rules import find_rule_for_ports
-from vswitchctl.drivers.host_firewall import filters_bridges
-from vswitchctl.drivers.transit_rules import find_transit_chains
 from vswitchctl.errors import ApplyError, UserError
 from vswitchctl.features.adoption.candidates import Candidate
 from vswitchctl.features.adoption.joining import name_bridge_settings
@@ -18,14 +16,13 @@ from vswitchctl.model.views.topology_file import StarterView
 from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.formats.networkx_io import as_yaml
 from vswitchctl.topology.queries.adopted import COMMON_ACL
-from vswitchctl.topology.similar_names import list_some
 
 UNCHECKED_NIC: Final = {"port_security": False}
 """The settings with which a NIC that leaves a Linux bridge may still send everything."""
 
 _OPEN_NIC: Final = {"acls": COMMON_ACL, **UNCHECKED_NIC}
 
-_FUTURE_TAP: Final = "vnet"
+FUTURE_TAP: Final = "vnet"
 """libvirt begins the name of each TAP device so, and only a pattern for all of them matches this text."""
 
 _COMMENTS: Final = {
@@ -42,7 +39,6 @@ def write_draft(
     """Return the file for a candidate, whose bridge is `device`. Raises UserError."""
     try:
         _refuse_rules_for_taps(candidate)
-        bypassed = tuple(_describe_bypassed_rules())
     except ApplyError as error:
         raise UserError(
             f"cannot adopt '{candidate.name}', because the firewall cannot be read, and may have rules that "
@@ -54,20 +50,20 @@ def write_draft(
         draft.describe_bridge(device, host)
     else:
         draft.describe_network(candidate.network)
-    return draft.finish(bypassed)
+    return draft.finish()
 
 
 def _refuse_rules_for_taps(candidate: Candidate) -> None:
     """Raise UserError if a firewall rule would stop matching, because it names a TAP device that moves."""
     taps = {nic.device for _, nic in candidate.guests if nic.device and not name_bridge_settings(nic)}
-    named = find_rule_for_ports(candidate.bridge, {*taps, _FUTURE_TAP})
+    named = find_rule_for_ports(candidate.bridge, {*taps, FUTURE_TAP})
     if named is not None:
         raise UserError(
             f"cannot adopt '{candidate.name}', because a rule in the firewall's chain {named.chain} selects "
             f"VMs by the bridge port '{named.pattern}', and would stop matching when they leave "
             f"{candidate.bridge}",
-            "remove the rule and write it as an ACL. If it does not concern the traffic between the VMs, "
-            "you can instead select them by their addresses",
+            "let the rule select the VMs by their addresses instead, and run the command again. It then "
+            "names the rules that you must also write as ACLs",
         )
 
 
@@ -142,7 +138,7 @@ class _Draft:
             )
         self._notes.append(f"A VM that you create later stays in {bridge} until you add it to the file.")
 
-    def finish(self, firewall_notes: tuple[str, ...]) -> StarterView:
+    def finish(self) -> StarterView:
         sections = {
             "name": self._topology,
             "networks": {self._name: self._network},
@@ -157,15 +153,4 @@ class _Draft:
             indent = key.removesuffix(key.lstrip())
             text = text.replace(f"\n{key}:", f"\n{indent}# {comment}\n{key}:", 1)
         text = f"# To give the VMs back, run: vswitchctl destroy {self._topology}\n{text}"
-        notes = (*self._notes, *firewall_notes)
-        return StarterView(file=f"{self._topology}.yaml", text=text, checks=notes)
-
-
-def _describe_bypassed_rules() -> Iterator[str]:
-    """Yield notes if the host's firewall may act inside the Linux bridge, which the VMs leave."""
-    names = find_transit_chains([version for version in (4, 6) if filters_bridges(version)])
-    if names:
-        yield (
-            "The host's firewall can no longer filter between the VMs, or by a VM's bridge port. "
-            f"If it has such rules in {list_some(names)}, add them to the ACL 'vms' first."
-        )
+        return StarterView(file=f"{self._topology}.yaml", text=text, checks=tuple(self._notes))

@@ -1,54 +1,25 @@
-"""Report an adopted libvirt network that is missing or has lost its NAT, and rules that cannot apply."""
+"""Report an adopted libvirt network that is missing, and rules that cannot apply."""
 
 from collections.abc import Iterator
 from functools import partial
 
 from vswitchctl.diagnostics.health.check import Check, HealthSnapshot, check_on_request
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks, HealthSources
-from vswitchctl.drivers.libvirt.units import restart_command
-from vswitchctl.drivers.source_nat import lacks_source_nat
+from vswitchctl.features.adoption.host_rules import observe_host_rules
 from vswitchctl.features.adoption.later_vms import judge_later_vms
+from vswitchctl.features.adoption.lost_nat import observe_nat, warn_of_unknown_nat
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.state.adopted_networks import AdoptedFacts
-from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.joined_nics import libvirt_name
-from vswitchctl.model.views.health import LOST_NAT, Health
+from vswitchctl.model.views.health import Health
 from vswitchctl.shell_words import shell_command, shell_word
 from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.nat import inner_address
 from vswitchctl.topology.queries.vm_references import named_ends
 from vswitchctl.topology.resolved.references import list_references
 from vswitchctl.topology.unenforceable_rules import find_unenforceable_rules
-
-
-def observe_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
-    for stored in snapshot.topologies:
-        for facts in stored.adopted:
-            if facts.network in stored.topology.networks and facts.forward == "nat" and facts.bridge:
-                yield from _judge_nat(stored, facts, snapshot.host)
-
-
-def _judge_nat(stored: Stored, facts: AdoptedFacts, host: str) -> Iterator[Fault]:
-    """Advise a restart, because no call makes libvirt create its firewall chains a second time.
-
-    virNetworkUpdate and SIGHUP add the rules again, but fail without the chains (networkSetupPrivateChains
-    in src/network/bridge_driver_linux.c of libvirt 9.0 and 11.3).
-    """
-    if any(lacks_source_nat(address) for address in facts.addresses if ":" not in address):
-        yield Fault(
-            kind="libvirt",
-            name=facts.network,
-            topology=stored.topology.name,
-            entity=Section.NETWORKS.id(facts.network),
-            severity=Health.DOWN,
-            reason=f"the VMs of network {facts.network} do not reach the outside, because libvirt's NAT "
-            "rules are missing, as they are after a reload of the firewall",
-            remedy=f"To restore them without stopping a VM, run: {restart_command()}",
-            cause=f"{LOST_NAT}{host}:{stored.topology.name}/{facts.network}",
-        )
 
 
 def observe_later_vms(sources: HealthSources, snapshot: HealthSnapshot) -> Iterator[Fault]:
@@ -114,7 +85,9 @@ def _list_targets_without_address(topology: Topology) -> Iterator[str]:
 def _create(sources: HealthSources) -> FeatureHealth:
     return FeatureHealth(
         checks=(
-            Check(observe_adopted, ("libvirt",)),
+            Check(observe_nat, ("libvirt",)),
+            Check(partial(observe_host_rules, sources), ("libvirt",)),
+            check_on_request(warn_of_unknown_nat),
             Check(partial(observe_later_vms, sources), ("vm-interface",)),
             check_on_request(check_adopted),
         )

@@ -24,13 +24,14 @@ from typing import Final, NamedTuple
 
 from vswitchctl.drivers.bridge_rules import find_bridge_rule, has_legacy_ebtables
 from vswitchctl.drivers.firewall_chains import Chain
+from vswitchctl.drivers.firewall_copy.copy import Unknown
+from vswitchctl.drivers.firewall_copy.questions import LeadsBack, ask
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.netlink import classic_bpf as bpf
 from vswitchctl.drivers.netlink import fdb, ingress_filter, message
 from vswitchctl.drivers.netlink.channel import Channel
 from vswitchctl.drivers.netlink.classic_bpf import Instruction
 from vswitchctl.drivers.netlink.nftables import read_generation
-from vswitchctl.drivers.through_host.translated_ports import translates_into
 from vswitchctl.errors import ApplyError
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.links import link_id
@@ -148,10 +149,13 @@ def _find_bridge_rule(device: str, firewall: _Firewall) -> Chain | None:
     return find_bridge_rule(device)
 
 
-@function_cache(maxsize=64)
-def _translates_back(bridge: str, addresses: tuple[str, ...], firewall: _Firewall) -> bool:
-    """Check whether a DNAT rule leads from a bridge into the subnet of one of its addresses."""
-    return any(translates_into(ip_interface(address).network, bridge) for address in addresses)
+def _may_translate_back(host: _Host) -> bool:
+    """Check whether a DNAT rule may lead from a bridge into one of its IPv4 subnets."""
+    questions = (LeadsBack(host.bridge, ip_interface(one)) for one in host.addresses if ":" not in one)
+    try:
+        return any(ask(question, is_periodic=True) for question in questions)
+    except Unknown:
+        return True
 
 
 def _describe_lost_path(bridge: str, skipped_rules: str) -> Problem:
@@ -202,7 +206,7 @@ def _set_link(channel: Channel, device: str, host: _Host, firewall: _Firewall) -
     error = _set_filter(channel, device, host, hands_over=firewall.filters_bridges and not skipped_rules)
     if error is not None:
         return Problem("failed", f"cannot set up the ingress filter of {device}: {error}")
-    if skipped_rules and _translates_back(host.bridge, host.addresses, firewall):
+    if skipped_rules and _may_translate_back(host):
         return _describe_lost_path(host.bridge, skipped_rules)
     return None
 

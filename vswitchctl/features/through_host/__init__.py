@@ -53,6 +53,11 @@ socket's port is the shell's PID.
 New rules get a new copy before the old holder is ended. The plain table stays, because it has the counters
 and outlasts a killed holder.
 
+The plan
+--------
+A new router has no device to send a probe from, so the plan asks a copy of the firewall
+(`drivers/firewall_copy/`) whether that would drop its packets, or already forwards one of its ports.
+
 Health
 ------
 An `accept` in one table cannot override a `drop` in another. The daemon therefore sends a probe into the veth

@@ -10,7 +10,8 @@ from typing import Final
 from vswitchctl.diagnostics.health.check import PROBE_TIMEOUT, Check, HealthSnapshot
 from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHooks
 from vswitchctl.drivers.bridge_probe import SOURCE_MAC
-from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
+from vswitchctl.drivers.firewall_copy.copy import Unknown
+from vswitchctl.drivers.host_firewall import Firewall, exit_remedy, running_firewalls
 from vswitchctl.drivers.netlink.link_state import read_link_states
 from vswitchctl.drivers.netlink.message import mac_bytes
 from vswitchctl.drivers.through_host.exit_routes import (
@@ -21,6 +22,7 @@ from vswitchctl.drivers.through_host.exit_routes import (
 from vswitchctl.drivers.through_host.routes import Address, RouteLookup, Sender
 from vswitchctl.drivers.through_host.routing_rules import PRIORITY
 from vswitchctl.drivers.through_host.table import read_counters, table_exists
+from vswitchctl.features.through_host.firewall import find_observed_drops
 from vswitchctl.features.through_host.rules import inbound_counters, probe_counter
 from vswitchctl.frames import Station, tcp_segment
 from vswitchctl.model.entity_id import Section
@@ -28,6 +30,7 @@ from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.views.health import DROPS_INBOUND, Blockage, Health
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, exits_on
+from vswitchctl.topology.similar_names import list_some
 
 PROBE_PORTS = (49152, 443)
 """The probe opens an HTTPS connection, which even a strict firewall usually lets out."""
@@ -88,11 +91,10 @@ class ExitObserver:
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
-            versions: list[int] = [transit.subnet.version for transit in host_exit.transits]
             return fault(
                 severity=health,
                 reason=f"the firewall of host {host}{names} drops {traffic} router {host_exit.router}",
-                remedy=exit_remedy(firewalls, host_exit.device, versions).describe(f"Run on host {host}"),
+                remedy=_describe_opening(firewalls, host_exit, host, dropped, is_inbound=drops_inbound),
                 blocks=blocks,
                 condition=DROPS_INBOUND if drops_inbound else "",
             )
@@ -146,6 +148,19 @@ class ExitObserver:
             self._dropped_at[device] = time.monotonic()
         dropped_at = self._dropped_at.get(device)
         return dropped_at is not None and time.monotonic() - dropped_at < REMEMBERED_SECONDS
+
+
+def _describe_opening(
+    firewalls: list[Firewall], host_exit: Exit, host: str, dropped: list[Transit], *, is_inbound: bool
+) -> str:
+    """Return the remedy for a firewall that drops packets, with the rules that do so if they are known."""
+    try:
+        drops = find_observed_drops(host_exit, dropped, is_inbound=is_inbound)
+    except Unknown:
+        drops = []
+    versions: list[int] = [transit.subnet.version for transit in host_exit.transits]
+    opening = exit_remedy(firewalls, host_exit.device, versions, drops).describe(f"Run on host {host}")
+    return f"The cause is {list_some(list(map(str, drops)))}. {opening}" if drops else opening
 
 
 def _has_public_ipv6(host_exit: Exit) -> bool:
