@@ -15,6 +15,7 @@ NEEDS_CONSENT: Final = frozenset(
     {
         "acls-dropped",
         "default-changed",
+        "firewall-bypassed",
         "host-route-overlaps",
         "lan-address-in-use",
         "lan-cut-off",
@@ -101,6 +102,7 @@ HARMLESS: Final = frozenset(
         "vm-renamed",
         "vm-unprotected",
         # The answer is incomplete.
+        "firewall-unknown",
         "history-unreachable",
         "host-unreachable",
         "lan-not-asked",

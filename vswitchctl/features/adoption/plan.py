@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from vswitchctl.changes.feature_hooks import HostPlan, PlanHooks, ResourcePlan
 from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.features.adoption.holding_hook import STARTS_UNFILTERED, note_new_hook
+from vswitchctl.features.adoption.host_rules import FIREWALL_BYPASSED, warn_of_host_rules
 from vswitchctl.features.adoption.joining import describe_bridge_need
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
+from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.topology.similar_names import list_some
 
 
@@ -39,8 +41,13 @@ def _find_awaited_vms(plan: HostPlan) -> defaultdict[str, set[str]]:
     return names
 
 
+def _warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
+    yield from note_new_hook(plan)
+    yield from warn_of_host_rules(plan)
+
+
 HOOKS = PlanHooks(
     plan_apply=lambda plan: ResourcePlan([], [], list(adoption_interruptions(plan))),
-    host_warnings=note_new_hook,
-    harms=(STARTS_UNFILTERED,),
+    host_warnings=_warn_about_host,
+    harms=(STARTS_UNFILTERED, FIREWALL_BYPASSED),
 )
