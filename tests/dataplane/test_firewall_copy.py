@@ -17,6 +17,7 @@ from vswitchctl.drivers.firewall_copy.constants import PUBLIC_ADDRESSES
 from vswitchctl.drivers.firewall_copy.copy import Unknown
 from vswitchctl.drivers.firewall_copy.questions import Entrance, RouterDrops, TakenPorts, WayOutOfSubnet, ask
 from vswitchctl.drivers.host_firewall import exit_remedy, running_firewalls
+from vswitchctl.errors import ApplyError
 
 FORMS = tomllib.loads((FOLDER / "forms.toml").read_text())
 
@@ -72,11 +73,14 @@ def test_the_answers_are_those_of_real_packets(firewall, name):
             is_masqueraded = firewall.masquerades_vms(version)
             assert is_masqueraded in (None, way.is_masqueraded), f"IPv{version}"
             assert is_masqueraded is None or not way.drops
-    chains = walk()
+    try:
+        is_reported = bool(walk())
+    except ApplyError:  # An adoption needs consent for that too.
+        is_reported = True
     if firewall.drops_between_vms():
-        assert chains
+        assert is_reported
     elif not form.get("false_alarm"):
-        assert not chains
+        assert not is_reported
 
 
 @pytest.mark.ci

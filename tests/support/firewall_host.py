@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from ipaddress import ip_address
 from itertools import product
 from pathlib import Path
+from typing import Any
 
 from tests.support.commands import run
 from vswitchctl.drivers.firewall_copy.constants import PUBLIC_ADDRESSES
@@ -42,6 +43,9 @@ _OWN_TABLE = """table inet vswitchctl-test {
     chain seen { type filter hook prerouting priority 1000
         iifname eth0 meta l4proto { tcp, udp } add @seen4 { th sport . ip daddr . th dport }
         iifname eth0 meta l4proto { tcp, udp } add @seen6 { th sport . ip6 daddr . th dport }; }
+    set free { type inet_service; flags dynamic; }
+    chain free { type nat hook prerouting priority 1000; iifname eth0 add @free { th sport }; }
+    chain raw { type filter hook prerouting priority 999; ct state untracked add @free { th sport }; }
     chain out { type nat hook postrouting priority srcnat; iifname exit-test masquerade; }
 }"""
 """It notes what arrives behind the DNAT rules, and masquerades the router as the daemon does."""
@@ -142,7 +146,7 @@ class FirewallHost(ExitStack):
         run("sh", "-ec", f"cd {FOLDER}\n{_LOAD}\n{rules}")
 
     def list_taken_ports(self, version: int) -> set[tuple[str, str, int]]:
-        """Return each address, protocol and port whose packets get another destination."""
+        """Return each address, protocol and port whose packets a later DNAT rule would not get."""
         sent = dict(enumerate(product(CLIENTS[version], OWN[version], KINDS, PORTS), 40000))
         with ExitStack() as stack:
             listener = self._open(stack, "host", version, socket.SOCK_STREAM)
@@ -152,13 +156,14 @@ class FirewallHost(ExitStack):
                 sender = self._open(stack, "outside", version, KINDS[protocol])
                 sender.bind((client, source_port))
                 _begin(sender, address, port)
-            listed = json.loads(run("nft", "--json", f"list set inet vswitchctl-test seen{version}"))
+            seen = _list_set(f"seen{version}")
+        free = _list_set("free")
         taken = set()
-        for element in listed["nftables"][-1]["set"].get("elem", ()):
+        for element in seen:
             source_port, *arrived = element["concat"]
             if source_port in sent:
                 _, address, protocol, port = sent[source_port]
-                if arrived != [address, port]:
+                if arrived != [address, port] or source_port not in free:
                     taken.add((address, protocol, port))
         return taken
 
@@ -200,6 +205,11 @@ class FirewallHost(ExitStack):
                 pinger.sendto(bytes.fromhex(request), (address, 0))
                 receivers.append(pinger)
             return not _all_receive(receivers)
+
+
+def _list_set(name: str) -> list[Any]:
+    listed = json.loads(run("nft", "--json", f"list set inet vswitchctl-test {name}"))
+    return list(listed["nftables"][-1]["set"].get("elem", ()))
 
 
 def _begin(client: socket.socket, address: str, port: int) -> None:

@@ -13,12 +13,10 @@ from vswitchctl.drivers.bridge_rules import NamedPort, has_legacy_ebtables, list
 from vswitchctl.drivers.bridged_drops.traffic import Traffic
 from vswitchctl.drivers.bridged_drops.walk import DroppingChain, walk_chains
 from vswitchctl.drivers.firewall_chains import Chain
-from vswitchctl.drivers.firewall_copy.saved_rules import read_version
+from vswitchctl.drivers.firewall_copy.saved_rules import has_rules, read_version
 from vswitchctl.drivers.host_firewall import filters_bridges
 from vswitchctl.drivers.netlink.channel import Channel
-from vswitchctl.drivers.netlink.nftables import has_any_table
 from vswitchctl.drivers.netlink.parse import parse_address
-from vswitchctl.drivers.through_host.table import has_nft
 from vswitchctl.errors import ApplyError
 from vswitchctl.runtime.memo import function_cache
 
@@ -49,7 +47,7 @@ def find_bypassed_rules(bridge: str, subnets: Collection[str], ports: frozenset[
 @function_cache(maxsize=64)
 def _read_rules(traffics: tuple[Traffic, ...], filtered: tuple[int, ...], version: bytes) -> BypassedRules:
     bridge, ports, *_ = traffics[0]
-    named = list_rules_for_ports(bridge, ports) if has_nft() or has_any_table() else ()
+    named = list_rules_for_ports(bridge, ports) if has_rules() else ()
     return BypassedRules(tuple(walk_chains(traffics, filtered)), tuple(dict.fromkeys(named)))
 
 

@@ -29,6 +29,7 @@ from vswitchctl.drivers.netlink.nftables import NFGENMSG_SIZE
 from vswitchctl.drivers.netlink.parse import attributes, messages
 from vswitchctl.drivers.netns import run_in_thread
 from vswitchctl.drivers.socket_buffers import set_buffer
+from vswitchctl.drivers.through_host.routes import Address
 from vswitchctl.errors import ApplyError
 
 # From linux/netfilter/nfnetlink.h and nf_tables.h.
@@ -47,6 +48,8 @@ _TABLE: Final = f"{OWN_TABLES}-copy"
 _FIRST: Final = -(2**31) + 1
 _LAST: Final = 2**31 - 2
 _ARRIVED: Final = Chain("inet", _TABLE, "arrived")
+_FREE: Final = Chain("inet", _TABLE, "free")
+_UNTRACKED: Final = Chain("inet", _TABLE, "not_tracked")
 _NEIGHBOUR: Final = bytes.fromhex("020000000002")
 _POLICY: Final = 0
 """This stands for a chain's policy among the handles of its rules."""
@@ -59,6 +62,13 @@ class Unknown(ApplyError):
 class Sighting(NamedTuple):
     device: str
     packet: Packet
+
+
+class Arrival(NamedTuple):
+    """A rule can also take a packet without changing it, as `redirect` does for the host's first address."""
+
+    destination: Address
+    is_taken: bool
 
 
 class _Matched(NamedTuple):
@@ -128,19 +138,41 @@ class Copy:
 
     def watch_arrivals(self) -> None:
         """End the way of each packet behind the DNAT rules, so that it leaves no connection."""
-        self.watch(f"chain {_ARRIVED.name} {{ type filter hook prerouting priority {_LAST}; drop; }};")
+        # Linux runs a NAT chain only until an earlier one has decided (nf_nat_inet_fn in nf_nat_core.c).
+        self.watch(f"""
+            chain {_FREE.name} {{ type nat hook prerouting priority {_LAST}; }}
+            chain {_ARRIVED.name} {{ type filter hook prerouting priority {_LAST}
+                ct state untracked,invalid jump {_UNTRACKED.name}; drop; }}
+            chain {_UNTRACKED.name} {{ counter; }}
+        """)
 
-    def translate(self, device: str, packet: Packet) -> Packet | None:
+    def translate(self, device: str, packet: Packet) -> Arrival | None:
         """Return a packet as the DNAT rules leave it, or None if it is lost. This needs `watch_arrivals`."""
+        seen = self._send(device, packet)
+        arrived = seen.get(_ARRIVED)
+        if arrived is None:
+            return None
+        is_changed = (arrived.destination, arrived.port) != (packet.destination, packet.port)
+        is_free = _FREE in seen or _UNTRACKED in seen
+        return Arrival(arrived.destination, is_taken=is_changed or not is_free)
+
+    def _send(self, device: str, packet: Packet) -> dict[Chain, Packet | None]:
+        """Return the chains of the copy's own table that a packet passes, each with what it sees."""
         if device not in self._taps:
             raise Unknown(f"the copy has no stand-in for device {device}")
         header = mac_bytes(self._devices[device].mac) + _NEIGHBOUR
         os.write(self._taps[device], header + packet.encode())
-        return self._read_traces()
+        seen: dict[Chain, Packet | None] = {}
+        for chain, event in self._read_traces():
+            if chain.table == _TABLE:
+                seen.setdefault(chain, _decode_headers(event))
+            else:
+                self._note_rule(chain, event)
+        return seen
 
     def forward(self, device: str, packet: Packet) -> Sighting | None:
         """Return where and how a packet leaves the host, or None if it does not."""
-        self.translate(device, packet)
+        self._send(device, packet)
         sightings = []
         for name, tap in self._taps.items():
             with suppress(BlockingIOError):
@@ -151,29 +183,21 @@ class Copy:
                         sightings.append(Sighting(name, left))
         return sightings[-1] if sightings else None
 
-    def _read_traces(self) -> Packet | None:
-        arrived = None
+    def _read_traces(self) -> Iterator[tuple[Chain, dict[int, bytes]]]:
         with suppress(BlockingIOError):
             while data := self._traces.recv(65536):
                 for _, _, _, body in messages(data):
-                    arrived = self._note_trace(body) or arrived
-        return arrived
+                    event = attributes(body, NFGENMSG_SIZE)
+                    names = (os.fsdecode(event[kind][:-1]) for kind in (NFTA_TRACE_TABLE, NFTA_TRACE_CHAIN))
+                    yield Chain(FAMILIES.get(body[0], ""), *names), event
 
-    def _note_trace(self, body: bytes) -> Packet | None:
-        event = attributes(body, NFGENMSG_SIZE)
-        table, name = (os.fsdecode(event[kind][:-1]) for kind in (NFTA_TRACE_TABLE, NFTA_TRACE_CHAIN))
-        chain = Chain(FAMILIES.get(body[0], ""), table, name)
-        if chain == _ARRIVED:
-            return decode(event[NFTA_TRACE_NETWORK_HEADER] + event.get(NFTA_TRACE_TRANSPORT_HEADER, b""))
-        if table == _TABLE:
-            return None
-        if not name.startswith("__chain"):  # An anonymous chain is a part of the rule that has jumped to it.
+    def _note_rule(self, chain: Chain, event: dict[int, bytes]) -> None:
+        if not chain.name.startswith("__chain"):  # An anonymous chain is a part of the rule that jumps to it.
             self._last_traced = chain, int.from_bytes(event.get(NFTA_TRACE_RULE_HANDLE, b""))
             self._traced[self._last_traced] += 1
         verdict = attributes(event.get(NFTA_TRACE_VERDICT, b""), 0).get(NFTA_VERDICT_CODE)
         if NF_DROP in (verdict, event.get(NFTA_TRACE_POLICY)):
             self._traced_drops.add(self._last_traced)
-        return None
 
     def find_rule(self, pattern: str) -> Rule | None:
         """Return a rule that has matched a packet, and whose text has a pattern."""
@@ -224,6 +248,13 @@ class Copy:
     def _needs_trace(self, chain: Chain, handle: int) -> bool:
         is_uncounted = handle == _POLICY and chain.family == "bridge"  # ebtables-save omits that counter.
         return is_uncounted or chain[:2] in self._native_tables
+
+
+def _decode_headers(event: dict[int, bytes]) -> Packet | None:
+    """Only the first event in a base chain has the headers."""
+    if NFTA_TRACE_TRANSPORT_HEADER not in event:
+        return None
+    return decode(event[NFTA_TRACE_NETWORK_HEADER] + event[NFTA_TRACE_TRANSPORT_HEADER])
 
 
 def _merge(parts: Sequence[Part]) -> Iterator[Part]:

@@ -15,7 +15,7 @@ class Doubt(Enum):
     BLIND = auto()
     """The rule needs something that the copy lacks, so the host may always decide otherwise."""
     VARYING = auto()
-    """The rule depends on chance, time or earlier packets, so the copy shows only one of its results."""
+    """The rule depends on chance, time, payload or history, so the copy shows only one of its results."""
     RATE = auto()
     """The rule treats one packet as a quiet host does, but may drop the further packets of a question."""
 
@@ -28,19 +28,28 @@ class DoubtfulRule(NamedTuple):
 _UNTRANSLATED: Final = r"\bxt (match|target|watcher)\b|#"
 """nft prints an extension of iptables like this if it has no translation, and cannot load it."""
 
+_DEVICE_TYPE: Final = "(meta )?[io]if(kind|type)"
+_PAYLOAD: Final = "@ih|(meta|ip6?|udp) length"
+
+
+def _keywords(*choices: str) -> str:
+    """Return a pattern for whole keywords, so that 'time' is not found in 'time-exceeded'."""
+    return rf"(?<![\w/-])({'|'.join(choices)})(?![\w-])"
+
+
 _NFT: Final = {
-    Doubt.BLIND: rf"{_UNTRANSLATED}|\b(socket|queue|tproxy|synproxy|osf|tunnel|ipsec out|rt ipsec)\b"
-    r"|\b(meta )?[io]if(kind|type)\b|\bether saddr\b",
-    Doubt.VARYING: r"\b(numgen|jhash|symhash|quota)\b|\b(meta )?(time|day|hour|cpu)\b|\bmeta random\b",
-    Doubt.RATE: r"\b(limit|meter|ct count)\b|\b(add|update) @",
+    Doubt.BLIND: f"{_UNTRANSLATED}|"
+    + _keywords("socket|queue|tproxy|synproxy|osf|tunnel|fwd|ipsec out|rt ipsec|ether saddr", _DEVICE_TYPE),
+    Doubt.VARYING: _keywords("numgen|jhash|symhash|quota|(meta )?(time|day|hour|cpu)|meta random", _PAYLOAD),
+    Doubt.RATE: _keywords("limit|meter|ct count|(add|update)(?= @)"),
 }
 
 _REPRODUCED_MATCHES: Final = (
     "addrtype|ah|cgroup|comment|connbytes|connlabel|connmark|conntrack|dccp|devgroup|dscp|dst|ecn|esp|frag|"
-    "hbh|helper|hl|icmp|icmp6|iprange|ipv6header|length|mark|mh|multiport|owner|physdev|pkttype|realm|"
-    "rpfilter|rt|sctp|set|state|string|tcp|tcpmss|tos|ttl|u32|udp|policy --dir in"
+    "hbh|helper|hl|icmp|icmp6|iprange|ipv6header|mark|mh|multiport|owner|physdev|pkttype|realm|"
+    "rpfilter|rt|sctp|set|state|tcp|tcpmss|tos|ttl|u32|udp|policy --dir in"
 )
-_VARYING_MATCHES: Final = "cpu|quota|recent|statistic|time"
+_VARYING_MATCHES: Final = "cpu|length|quota|recent|statistic|string|time"
 _RATE_MATCHES: Final = "connlimit|hashlimit|limit"
 
 _IPTABLES: Final = {
@@ -51,7 +60,7 @@ _IPTABLES: Final = {
 }
 
 _QUOTED: Final = re.compile(r'"(\\.|[^"\\])*"|(?<=--comment )\S+')
-_NFT_NAME: Final = re.compile(r"(?<=jump |goto )[\w./-]+|(?<=@)[\w./-]+")
+_NFT_NAME: Final = re.compile(r"(?<=jump |goto )[\w./-]+|(?<=@)(?!ih,)[\w./-]+")
 _NFT_ACTION: Final = re.compile(
     r"\b(accept|drop|reject|return|jump|goto|vmap|set|add|update|dnat|snat|redirect|masquerade|queue)\b"
 )

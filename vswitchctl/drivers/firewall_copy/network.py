@@ -33,6 +33,8 @@ _ROUTE_FIELDS: Final = [
 ]
 """The attributes that choose a way. The others have timers, or refer to objects that the copy lacks."""
 
+_ON_EVERY_LINK: Final = (b"\xfe\x80", b"\xff\x00")  # The link-local and the multicast addresses.
+
 _COPIED_SYSCTLS: Final = ("bridge/bridge-nf-call-iptables", "bridge/bridge-nf-call-ip6tables")
 
 
@@ -83,7 +85,7 @@ def _read_route(body: bytes, family: int) -> Route | None:
     route_family, _, _, _, table, protocol, _, _ = header
     fields = attributes(body, RTMSG.size)
     is_local = table == routes.RT_TABLE_LOCAL and protocol == routes.RTPROT_KERNEL
-    is_link_local = family == socket.AF_INET6 and fields.get(routes.RTA_DST, b"").startswith(b"\xfe\x80")
+    is_link_local = family == socket.AF_INET6 and fields.get(routes.RTA_DST, b"")[:2] in _ON_EVERY_LINK
     if route_family != family or is_local or is_link_local or flags & routes.RTM_F_CLONED:
         return None
     kept = tuple((kind, fields[kind]) for kind in _ROUTE_FIELDS if kind in fields)

@@ -14,7 +14,9 @@ PROTOCOLS: Final = {"tcp": TCP, "udp": UDP}
 
 _SYN: Final = 0x02
 _ACK: Final = 0x10
-_MSS_OPTION: Final = bytes.fromhex("020405b4")  # Many firewalls drop a SYN without it.
+_OPTIONS: Final = bytes.fromhex("020405a0 0402 080a0000000100000000 01 030307")
+"""The MSS, SACK, timestamps and a window scale, as Linux sends them. Many firewalls drop an unusual SYN."""
+_DATA_OFFSET: Final = (20 + len(_OPTIONS)) // 4 << 4
 _DONT_FRAGMENT: Final = 0x4000
 _HOP_LIMIT: Final = 64
 
@@ -52,8 +54,9 @@ class Packet(NamedTuple):
             after = b""
         else:
             acknowledged, flags = (2, _SYN | _ACK) if self.is_reply else (0, _SYN)
-            before = struct.pack("!HHIIBBH", self.source_port, self.port, 1, acknowledged, 0x60, flags, 64240)
-            after = bytes(2) + _MSS_OPTION
+            before = struct.pack("!HHII", self.source_port, self.port, 1, acknowledged)
+            before += struct.pack("!BBH", _DATA_OFFSET, flags, 64240)
+            after = bytes(2) + _OPTIONS
         pseudo_header = addresses + struct.pack("!HH", self.protocol, len(before) + 2 + len(after))
         return before + _checksum(pseudo_header + before + after) + after
 

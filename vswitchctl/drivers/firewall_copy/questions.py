@@ -38,7 +38,7 @@ HTTPS: Final = 443
 """Even a strict firewall usually lets connections to this port out."""
 
 _CLIENT_PORTS: Final = range(32768, 61000)  # The default of net.ipv4.ip_local_port_range.
-_TRANSLATION: Final = r"\b(dnat|redirect|tproxy|DNAT|REDIRECT|NETMAP|TPROXY|daddr set|dport set)\b"
+_TRANSLATION: Final = r"\b(dnat|redirect|tproxy|fwd|DNAT|REDIRECT|NETMAP|TPROXY|daddr set|dport set)\b"
 
 
 class Question[T](Protocol):
@@ -99,7 +99,7 @@ class Taken(NamedTuple):
 
 @dataclass(frozen=True)
 class TakenPorts:
-    """Asks which of some ports a rule leads to another destination, for any client outside the host."""
+    """Asks which of some ports a DNAT rule takes, for any client outside the host."""
 
     entrances: tuple[Entrance, ...]
 
@@ -112,10 +112,14 @@ class TakenPorts:
             return Taken()
         named_ports = constants.list_ports(parts)
         named = list(constants.list_addresses(parts, self.version))
-        ways = []
+        ways: list[tuple[Entrance, Sequence[Address], Sequence[int]]] = []
         for entrance in self.entrances:
-            clients = _list_clients(named, routing, entrance.device)
-            ways.append((entrance, clients, _choose_ports(entrance.ports, named_ports)))
+            ports = entrance.ports
+            telling = sorted({ports[0], ports[-1], *(port for port in named_ports if port in ports)})
+            ways.append(
+                (entrance, [PUBLIC_ADDRESSES[self.version]], ports if len(ports) <= MAX_PORTS else telling)
+            )
+            ways.append((entrance, _select_outer(named, routing, entrance.device), telling))
         _limit(sum(len(clients) * len(ports) for _, clients, ports in ways))
         devices = _stand_ins(*(entrance.device for entrance in self.entrances))
         return in_copy(parts, routing, devices, lambda copy: _sweep(copy, ways))
@@ -134,19 +138,12 @@ def _limit(packets: int) -> None:
         raise Unknown("the firewall names too many addresses and ports to try them all")
 
 
-def _list_clients(named: Sequence[Address], routing: Routing, device: str) -> list[Address]:
+def _select_outer(named: Sequence[Address], routing: Routing, device: str) -> list[Address]:
     """Return the sources that can arrive on a device, which those of the host's other subnets cannot."""
     index = socket.if_nametoindex(device)
     own = {ip_interface(text).ip for _, text in routing.addresses}
     inner = [ip_interface(text).network for other, text in routing.addresses if other != index]
-    outer = (one for one in named if one not in own and not any(one in subnet for subnet in inner))
-    return [PUBLIC_ADDRESSES[routing.version], *outer]
-
-
-def _choose_ports(ports: range, named: set[int]) -> Sequence[int]:
-    if len(ports) <= MAX_PORTS:
-        return ports
-    return sorted({ports[0], ports[-1], *(port for port in named if port in ports)})
+    return [one for one in named if one not in own and not any(one in subnet for subnet in inner)]
 
 
 def _sweep(copy: Copy, ways: Sequence[tuple[Entrance, Sequence[Address], Sequence[int]]]) -> Taken:
@@ -161,7 +158,7 @@ def _sweep(copy: Copy, ways: Sequence[tuple[Entrance, Sequence[Address], Sequenc
             arrived = copy.translate(device, packet)
             if arrived is None:
                 has_lost_packets = True
-            elif (arrived.destination, arrived.port) != (address, port):
+            elif arrived.is_taken:
                 rule = rule if taken else copy.find_rule(_TRANSLATION)
                 taken.append((protocol, port))
     copy.require_certainty(needs_all_results=not taken, has_lost_packets=has_lost_packets and not taken)

@@ -119,11 +119,19 @@ def _save_ipsets() -> Part:
     return Part("ipset", "", run("ipset", "save"))
 
 
+def has_rules() -> bool:
+    """Check whether any table exists, without running a program."""
+    return has_any_table() or _has_legacy_tables("ip") or _has_legacy_tables("ip6")
+
+
+def _has_legacy_tables(family: str) -> bool:
+    with suppress(FileNotFoundError, PermissionError):  # The module is not loaded, or the caller is not root.
+        return bool(Path(f"/proc/thread-self/net/{family}_tables_names").read_text())
+    return False
+
+
 def _save_legacy(family: str) -> Iterator[Part]:
-    tables = ""
-    with suppress(FileNotFoundError):  # The module is not loaded.
-        tables = Path(f"/proc/thread-self/net/{family}_tables_names").read_text()
-    if tables:
+    if _has_legacy_tables(family):
         program = f"{_PROGRAMS[family]}-legacy"
         yield Part(program, family, _without_state(run(f"{program}-save")))
 
@@ -151,20 +159,25 @@ def _list_tables() -> Iterator[_Table]:
     for number, packed_name in map(_identify_table, tables):
         name = os.fsdecode(packed_name.rstrip(b"\0"))
         if number in FAMILIES and not name.startswith(OWN_TABLES):
-            yield _Table(FAMILIES[number], name, _needs_iptables(b"".join(rules[number, packed_name])))
+            yield _Table(FAMILIES[number], name, _needs_iptables(rules[number, packed_name]))
 
 
 def _identify_table(body: bytes) -> tuple[int, bytes]:
     return body[0], attributes(body, NFGENMSG_SIZE)[TABLE]
 
 
-def _needs_iptables(rules: bytes) -> bool:
-    """Check whether some rules use extensions of iptables, and none uses a set, which iptables lacks."""
+def _needs_iptables(rules: list[bytes]) -> bool:
+    """Check whether some rules use extensions of iptables, and none is visibly from nft.
 
-    def uses(expression: bytes) -> bool:
-        return attribute(NFTA_EXPR_NAME, expression + b"\0") in rules
+    iptables gives each rule a counter and uses no sets. It may misread other rules without an error.
+    """
 
-    return (uses(b"match") or uses(b"target")) and not uses(b"lookup")
+    def count_users(expression: bytes) -> int:
+        name = attribute(NFTA_EXPR_NAME, expression + b"\0")
+        return sum(name in rule for rule in rules)
+
+    has_extensions = count_users(b"match") + count_users(b"target") > 0
+    return has_extensions and count_users(b"counter") == len(rules) and not count_users(b"lookup")
 
 
 def _save_with_iptables(table: _Table) -> Part | None:
