@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import permutations, product
+from itertools import product
 from operator import attrgetter
 from typing import Literal
 
@@ -28,6 +28,23 @@ from vswitchctl.topology.queries.sflow import find_collecting_endpoints
 TenantPair = tuple[str, str]
 
 UNDECIDED_WAY = "it is undecided whether an outside system passes packets between their routers or uplinks"
+
+
+def count_tenant_pairs(expectations: Expectations, sources: Sequence[str], targets: Sequence[str]) -> int:
+    senders, receivers = _select_tenants(expectations, sources, targets)
+    return len(senders) * len(receivers) - len(set(senders).intersection(receivers))
+
+
+def _select_tenants(
+    expectations: Expectations, sources: Sequence[str], targets: Sequence[str]
+) -> tuple[list[str], list[str]]:
+    """Return the sending and the receiving tenants. A test of some endpoints covers only their tenants."""
+    tenants = list(expectations.topology.tenants)
+    if len(sources) == len(targets) == len(expectations.endpoints):
+        return tenants, tenants
+    senders = {expectations.endpoints[end].tenant for end in sources}
+    receivers = {expectations.endpoints[end].tenant for end in targets}
+    return [name for name in tenants if name in senders], [name for name in tenants if name in receivers]
 
 
 @dataclass
@@ -56,18 +73,9 @@ class Isolation:
     _outer_ways: dict[frozenset[str], _OuterWays] = field(default_factory=dict)
 
     def begin(self, sources: Sequence[str], targets: Sequence[str]) -> None:
-        """Select the pairs of tenants for the isolation report.
-
-        If the user tests only some endpoints, the report covers only the tenants of those endpoints.
-        """
-        is_complete = len(sources) == len(targets) == len(self.expectations.endpoints)
-        source_tenants = {self.expectations.endpoints[end].tenant for end in sources}
-        target_tenants = {self.expectations.endpoints[end].tenant for end in targets}
-        self._reported_pairs = [
-            (a, b)
-            for a, b in permutations(self.stored.topology.tenants, 2)
-            if is_complete or (a in source_tenants and b in target_tenants)
-        ]
+        """Select the pairs of tenants for the isolation report."""
+        senders, receivers = _select_tenants(self.expectations, sources, targets)
+        self._reported_pairs = [(a, b) for a, b in product(senders, receivers) if a != b]
 
     def note(self, source: str, to: str | None, packet: Packet, walk: Walk) -> None:
         """Count a traced packet, and record a counterexample if the packet breaks tenant isolation.

@@ -17,6 +17,9 @@ from vswitchctl.topology.queries.traffic_classes import Addressing, Traffic
 MAX_MEGABYTES: Final = 200
 """The largest size of the cells in JSON. The daemon needs about two and a half times as much to send them."""
 
+BYTES_PER_ENTRY: Final = 1000
+"""A cell, or the result for a pair of tenants, takes about 2.5 kB of memory however short its JSON is."""
+
 MAX_PAIRS: Final = 1_000_000
 """The daemon remembers the verdicts of each pair of groups, even if its cell is left out."""
 
@@ -45,6 +48,14 @@ class Matrix:
         self.groups = tuple(self._describe_group(number, shown) for number in numbers)
         self.traffic = tuple(_traffic_view(kind, expectations.traffic) for kind in expectations.traffic)
         self.cells: list[CellView] = []
+
+    def reserve_tenant_pairs(self, pairs: int) -> None:
+        """Count the results about isolation that the reply has too. Raise UserError if they cannot fit."""
+        self._bytes += pairs * BYTES_PER_ENTRY
+        if self._bytes > MAX_MEGABYTES * 1_000_000:
+            raise UserError(
+                f"the results for {pairs:,} pairs of tenants exceed the limit of {MAX_MEGABYTES} MB", _REMEDY
+            )
 
     def fill(self) -> Iterator[None]:
         """Compute the cells, and yield after each. Raise UserError as soon as they exceed a limit."""
@@ -85,6 +96,7 @@ class Matrix:
         if all(verdict.why in _UNCONNECTED_REASONS for verdict in counts):
             return
         decisions = {verdict: decided_by(self._stored, expectations, pair, verdict) for verdict in counts}
+        self._bytes += BYTES_PER_ENTRY
         for verdict, (reason, line) in decisions.items():
             texts = f"{verdict.why}{reason}{line or ''}"
             self._bytes += counts[verdict] * (len(texts.encode()) + _JSON_PER_VERDICT)
