@@ -4,7 +4,7 @@ import pytest
 
 from vswitchctl.model.document.spellings import STORED
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.topology.editing.current_text import current_text
+from vswitchctl.topology.editing.current_text import current_text, meaning_of, read_data
 from vswitchctl.topology.formats.networkx_io import dump_yaml, plain
 from vswitchctl.topology.load import load_yaml
 from vswitchctl.topology.queries.encryption import encrypted_overlays
@@ -34,3 +34,11 @@ def test_both_exports_of_an_overlay_of_an_earlier_release_apply_again() -> None:
     stored = Topology.model_validate(data, context=STORED)
     assert current_text(SILENT, "pair.yaml", stored).text == stating("none")
     assert load_yaml(dump_yaml(stored), "pair.yaml").require() == stored
+
+
+def test_an_export_keeps_its_comments_although_the_file_would_now_be_refused() -> None:
+    rest = "networks: {web: {libvirt: true, portgroups: {db: {acls: db}}}}\n"
+    rest += "acls: {db: [{direction: in, action: deny}]}\n"
+    assert load_yaml(stating("none") + rest, "pair.yaml").errors
+    stored = meaning_of(read_data(stating("none") + rest))
+    assert current_text(SILENT + rest, "pair.yaml", stored).text == stating("none") + rest
