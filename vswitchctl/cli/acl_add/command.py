@@ -15,11 +15,14 @@ from vswitchctl.cli.node import DryRunOption, exit_with_plan
 from vswitchctl.cli.plan import VerboseOption, accept_harms, announce_interruptions, show_plan
 from vswitchctl.errors import UserError
 from vswitchctl.model.ip_protocols import SCTP
-from vswitchctl.shell_words import shell_word
+from vswitchctl.shell_words import shell_command, shell_word
 lazy from vswitchctl.cli.acl_add.peers import find_peer
 lazy from vswitchctl.cli.acl_add.placement import insert_rule
+lazy from vswitchctl.features.acl.checks_denials import deny_only_a_part
 lazy from vswitchctl.features.acl.rule_words import rule_words
 lazy from vswitchctl.model.document.acl import Rule
+lazy from vswitchctl.model.document.topology import Topology
+lazy from vswitchctl.topology.checks.subject import Subject
 
 
 def _ports_option(protocol: str) -> Any:
@@ -113,6 +116,7 @@ def add(
         peer = find_peer(client, stored.topology, peer_text)
         rule = _build_rule({**fields, "direction": direction, peer_key: peer})
         change, number = insert_rule(stored, name, rule, position)
+        _refuse_lone_denial(change.applied(stored.topology), name, rule)
         is_first_of_direction = all(other.direction != direction for other in stored.topology.acls[name])
         if is_first_of_direction:
             traffic = f"{direction}bound"
@@ -141,6 +145,22 @@ def add(
         if not rule.stateful and action == "allow":
             note_line("an SCTP rule is stateless, so its replies need a rule if their direction has rules")
         note_line("add the rule to your topology file too, or the next apply of that file will be refused")
+
+
+def _refuse_lone_denial(topology: Topology, acl: str, rule: Rule) -> None:
+    """Give the remedy as a command, where the daemon would name a rule for the file."""
+    rules = [other for other in topology.acls[acl] if other.direction == rule.direction]
+    # In a list with further ACLs, their rules may allow the rest.
+    is_alone = Subject(topology).lists_by_acl.get(acl) == {(acl,)}
+    if is_alone and len(rules) == 1 and deny_only_a_part(rules):
+        traffic = f"{rule.direction}bound"
+        peer_key = "from" if rule.direction == "in" else "to"
+        command = shell_command("vswitchctl acl add", topology.name, acl, **{peer_key: "any"})
+        raise UserError(
+            f"the rule denies only some traffic, but as the first {traffic} rule of ACL '{acl}' it would "
+            f"block all {traffic} traffic, because a direction with rules denies whatever no rule allows",
+            f"to allow the rest, first run: {command}. To block it too, add --action deny to that command",
+        )
 
 
 def _service(ports: dict[str, str | None], icmp: bool, protocol: str | None) -> dict[str, Any]:

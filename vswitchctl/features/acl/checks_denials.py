@@ -23,7 +23,7 @@ def check_partial_denials(subject: Subject, placed: PlacedInterface, path: Path)
             if own := [rule for rule in subject.topology.acls[name] if rule.direction == direction]:
                 last_acl = name
                 rules += own
-        if not rules or not _deny_only_a_part(rules):
+        if not rules or not deny_only_a_part(rules):
             continue
         # A rule for all traffic would also change what the other users of the ACL get.
         has_other_users = len(subject.lists_by_acl[last_acl]) > 1
@@ -39,7 +39,7 @@ def check_partial_denials(subject: Subject, placed: PlacedInterface, path: Path)
         )
 
 
-def _deny_only_a_part(rules: list[Rule]) -> bool:
+def deny_only_a_part(rules: list[Rule]) -> bool:
     if any(rule.action == "allow" or rule.matches_all for rule in rules):
         return False
     subnets = {rule.peer.cidr for rule in rules if rule.protocol == "any"}
