@@ -58,7 +58,7 @@ function asBody(document: TopologyDocument, file?: TextFile) {
 }
 
 function planDocument(document: TopologyDocument, file?: TextFile) {
-  const params = { query: { impact: true, file: file?.file } };
+  const params = { query: { impact: true, file: file?.file, edited: file !== undefined } };
   return body(api.POST("/topologies:plan", { params, ...asBody(document, file) })) as Promise<
     Schemas["PlanView"]
   >;
