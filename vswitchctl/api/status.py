@@ -18,7 +18,7 @@ from vswitchctl.cluster.daemons.silent_host import silent_host
 from vswitchctl.cluster.database.named_hosts import read_named_hosts
 from vswitchctl.diagnostics.doctor.hosts import compare_hosts
 from vswitchctl.diagnostics.doctor.site_status import mark_outdated_parts, site_status, weigh_status
-from vswitchctl.diagnostics.doctor.site_warnings import with_warnings
+from vswitchctl.diagnostics.doctor.site_warnings import find_outdated_declarations, with_warnings
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.fault_detectors import Detection
 from vswitchctl.diagnostics.health.other_hosts import missing_host
@@ -252,6 +252,7 @@ def _collect_status(
     status = site_status(health, topologies, parts, findings, silent_topologies)
     if subject is not None:
         findings = [found for found in findings if subject.is_warned(found)]
+    findings = [*findings, *find_outdated_declarations(intent[name] for name in topologies)]
     status = with_warnings(status, findings, host.store.acceptances())
     in_maintenance = host.maintenance.hosts() & covered_hosts
     return excuse_absences(status, in_maintenance, intent, awaited=in_maintenance - absent), health

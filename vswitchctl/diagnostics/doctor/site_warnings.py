@@ -2,15 +2,17 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vswitchctl.model.identifiers import split_socket_address
 from vswitchctl.model.state.acceptances import Acceptances, WarningKey, accepted_reason
 from vswitchctl.model.state.hosts import StoredHost
+from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.doctor import FindingView
 from vswitchctl.model.views.status import StatusView
-from vswitchctl.model.views.warnings import WarningView, merge_warnings
+from vswitchctl.model.views.warnings import VALIDATION, WarningView, merge_warnings
 from vswitchctl.model.warning_kinds import rank
+from vswitchctl.topology.validate import tolerated_findings
 
 
 def is_warning(finding: FindingView) -> bool:
@@ -41,6 +43,23 @@ def is_planned(finding: FindingView, hosts: Mapping[str, StoredHost], maintenanc
     without_protocol = (address.partition(":")[2] for address in finding.members)
     missing = {split_socket_address(address).host for address in without_protocol}
     return bool(missing) and missing <= planned
+
+
+def find_outdated_declarations(topologies: Iterable[Stored]) -> Iterator[FindingView]:
+    """Yield a warning for each hazard that keeps running only because an earlier release has stored it."""
+    for stored in topologies:
+        for finding in tolerated_findings(stored.declared):
+            yield FindingView(
+                area="paths",
+                check=VALIDATION,
+                code=VALIDATION,
+                level="warning",
+                found=finding.message,
+                remedy=finding.remedy,
+                topology=stored.topology.name,
+                entity=finding.path,
+                concern=finding.concern,
+            )
 
 
 def with_warnings(
