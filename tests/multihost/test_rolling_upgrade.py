@@ -3,21 +3,28 @@
 import json
 import re
 import shutil
+import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
 
+from tests.support.installed.sockets import accept, assert_echoes, connect, listen
+from tests.support.lab.exit_host import namespace
 from tests.support.lab.labs import Lab
 from tests.support.lab.nat_site import THREE_HOSTS, NatSite
 from tests.support.lab.releases import installed
+from tests.support.lab.site import Site
 from tests.support.migration.guests import INTENT, GuestLab
-from tests.support.paths import TOPOLOGIES
+from tests.support.promises.releases import COMPAT
 from tests.support.releases import FIRST_RELEASE, PREVIOUS_RELEASE
+from tests.support.scenarios.changing_resolver import RESOLVER, ChangingResolver, look_up, query
 from tests.support.traffic.qdisc_drops import QdiscDrops
 from tests.support.waiting import until
 from vswitchctl.features.lan.uplink_timers import HANDOVER_TIME
@@ -134,6 +141,132 @@ def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
                 assert lab.active_hosts() == ["hv3"]
 
 
+NAMES = (
+    ("hv1", "safe1", "10.1.0.2", "safe3.vault.internal"),
+    ("hv3", "safe3", "10.1.0.2", "safe1.vault.internal"),
+    ("hv2", "db2", "10.2.0.1", "db2.db.internal"),
+)
+"""For each client of `hazards.yaml`, its host, its DNS service and a local name."""
+
+
+@contextmanager
+def losing_no_name(lab: Lab) -> Iterator[None]:
+    """Look up a local name and a new outside name from each client, again and again."""
+    clients = [(namespace(lab, host, node), service, name) for host, node, service, name in NAMES]
+    finished = threading.Event()
+
+    def look_up_all(number: int) -> None:
+        for client, service, name in clients:
+            assert look_up(client, service, name)
+            assert look_up(client, service, f"name{number}.example")
+
+    def repeat() -> None:
+        for number in count():
+            is_last = finished.wait(0.3)
+            look_up_all(number)
+            if is_last:
+                return
+
+    for client, service, _ in clients:
+        until(lambda: query(client, service, "first.example").answer, "the resolver is used")  # noqa: B023
+    with ThreadPoolExecutor(1) as thread:
+        looking = thread.submit(repeat)
+        try:
+            yield
+        finally:
+            finished.set()
+        looking.result()
+
+
+def hold_connections(lab: GuestLab, cleanup: ExitStack) -> Callable[[], None]:
+    """Connect to both VMs and to some namespaces of `hazards.yaml`, and return a check of all connections."""
+    client = Path(namespace(lab, "hv1", "client"))
+    site = Site(lab)
+    site.start()
+    site.machine("twin", 100, "198.51.100.10/24")
+    site.machine("pc", 104, "10.4.0.50/24", routes={"default": "10.4.0.1"})
+    lab.define("hv2", "declared", "52:54:00:aa:00:01", "10.3.0.10/24")
+    lab.define("hv3", "joined", "52:54:00:aa:00:02", "10.3.0.20/24", network="web")
+    for host, name in (("hv2", "declared"), ("hv3", "joined")):
+        lab.boot(host, name)
+        with closing(lab.console(host, name)) as console:
+            console.wait_for_shell()
+            assert console.succeeds("(nc -ll -p 7 -e cat &); sleep 1")
+    to_vms = [cleanup.enter_context(connect(client, address, 7)) for address in ("10.3.0.10", "10.3.0.20")]
+    pairs = []
+    for source, host, node, address in (
+        (client, "hv2", "db2", "10.2.0.12"),
+        (client, "hv3", "mail", "10.3.0.13"),
+        (Path(namespace(lab, "hv1")), "hv3", "mail", "10.3.0.13"),
+        (Path(namespace(lab, "hv1", "safe1")), "hv3", "safe3", "10.1.0.13"),
+        (site.namespace("pc"), "hv3", "desk", "10.4.0.13"),
+    ):
+        with listen(Path(namespace(lab, host, node)), address, 7) as listener:
+            near = cleanup.enter_context(connect(source, address, 7))
+            pairs.append((near, cleanup.enter_context(accept(listener))))
+
+    def assert_connected() -> None:
+        for connection in to_vms:
+            assert_echoes(connection, "still there")
+        for near, far in pairs:
+            for sender, receiver in ((far, near), (near, far)):
+                sender.sendall(b"x")
+                assert receiver.recv(1) == b"x"
+
+    return assert_connected
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(900)
+def test_a_site_with_the_hazards_of_0_14_loses_no_connection_and_no_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, previous_release: str
+) -> None:
+    file = Path(shutil.copy(Path(__file__).with_name("hazards.yaml"), tmp_path))
+    former = ("env", f"PYTHONPATH={previous_release}", "PYTHONSAFEPATH=1", "vswitchctl")
+    (tmp_path / "resolv.conf").write_text(f"nameserver {RESOLVER}\n")
+
+    def words(*arguments: str) -> str:
+        return " ".join(lab.output("hv1", "vswitchctl", *arguments).split())
+
+    def settle() -> None:
+        until(lambda: all(map(lab.in_sync, HOSTS)), "all hosts are in sync")
+        assert_connected()
+
+    monkeypatch.setenv("PYTHONPATH", previous_release)
+    monkeypatch.setenv("PYTHONSAFEPATH", "1")
+    with GuestLab(file).running("--libvirt") as lab, ExitStack() as cleanup:
+        cleanup.callback(lab.end_guests)
+        monkeypatch.undo()
+        assert hosts_with_the_previous_release(lab) == list(HOSTS)
+        cleanup.enter_context(ChangingResolver().running(*(namespace(lab, host) for host in HOSTS)))
+        for host in HOSTS:
+            lab.run(host, "mount", "--bind", str(tmp_path / "resolv.conf"), "/etc/resolv.conf")
+        lab.run("hv1", "ip", "route", "add", "10.3.0.0/16", "dev", "lo")
+        assert_connected = hold_connections(lab, cleanup)
+        with losing_no_name(lab):
+            for number, host in enumerate(HOSTS):
+                lab.run(host, "vswitchctl", "restart")
+                settle()
+                # Both releases write while the cluster is mixed, and neither needs consent.
+                rule = ("acl", "add", "hazards", "echo", "--from", "any", "--yes", "--tcp")
+                lab.run("hv1", "vswitchctl", *rule, f"900{number}")
+                settle()
+                if host != "hv3":
+                    lab.run("hv3", *former, "apply", str(file), "--yes", "--overwrite")
+                    settle()
+            assert hosts_with_the_previous_release(lab) == []
+
+            status = words("status", "--verbose")
+            assert "DNS queries leave these networks, which have no other way out: vault" in status
+            warnings = words("warning", "list")
+            refusal = words("apply", str(file), "--yes", "--overwrite")
+            for hazard in ("deny only some traffic", "names no port group", "would still forward queries"):
+                assert hazard in warnings and hazard in refusal and hazard in status
+            assert "whether its tunnels are encrypted" in refusal
+            assert "{kind: overlay, hosts: all, encryption: none}" in words("export", "hazards")
+            settle()
+
+
 PIDFD_FUNCTIONS = """
 import ctypes, os, signal
 
@@ -157,7 +290,7 @@ def test_a_host_that_is_too_old_is_named_and_loses_no_packet_and_nothing_stored(
     with Path(release, "vswitchctl/__init__.py").open("a") as package:
         package.write(PIDFD_FUNCTIONS)
     file = tmp_path / "three-hosts.yaml"
-    file.write_bytes((TOPOLOGIES / "three-hosts.yaml").read_bytes())
+    file.write_bytes((COMPAT / FIRST_RELEASE.version / "topologies/three-hosts.yaml").read_bytes())
     lab, former = Lab(file), ("env", f"PYTHONPATH={release}", "vswitchctl")
 
     def versions() -> list[str]:
