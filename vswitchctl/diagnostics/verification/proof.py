@@ -33,7 +33,7 @@ from vswitchctl.diagnostics.verification.blocked_pairs import BlockedPairs
 from vswitchctl.diagnostics.verification.coverage import Coverage
 from vswitchctl.diagnostics.verification.expectations import Expectations, select_endpoints
 from vswitchctl.diagnostics.verification.hosts import HostUnavailable, Switches
-from vswitchctl.diagnostics.verification.isolation import Isolation
+from vswitchctl.diagnostics.verification.isolation import Isolation, count_tenant_pairs
 from vswitchctl.diagnostics.verification.matrix import Matrix
 from vswitchctl.diagnostics.verification.nat_paths import (
     NatPath,
@@ -201,6 +201,7 @@ class VerifyService:
         sources = select_endpoints(expectations, request.source)
         targets = select_endpoints(expectations, request.to)
         matrix = Matrix(stored, expectations, sources, targets)
+        matrix.reserve_tenant_pairs(count_tenant_pairs(expectations, sources, targets))
         for _ in at_intervals(matrix.fill()):
             yield VerifyProgress(done=0, total=0)
         sample = choose_sample(expectations, sources, targets, request.limit)
