@@ -269,6 +269,25 @@ def test_the_plan_announces_the_connections_that_an_addition_cuts(name, stack, t
         assert survivors(held, held.keys() - cut - unknown) == held.keys() - cut - unknown
 
 
+@pytest.mark.parametrize("key", ["allowed: [{ip: 10.1.0.100}]", "port_security: false"])
+def test_the_plan_announces_the_connections_that_port_security_cuts(key, stack, tmp_path):
+    file = tmp_path / "site.yaml"
+    file.write_text(SITE.replace("other, ip: 10.1.0.12/24", f"other, ip: 10.1.0.12/24, {key}"))
+    with outsider("isp", "wan-out", "198.51.100.1/24"), ExitStack() as cleanup:
+        stack.apply(file)
+        inside("ip", "link", "add", "more", "up", "type", "veth", "peer", "name", "spare", namespace="blue2")
+        inside("ip", "address", "add", "10.1.0.100/32", "dev", "more", namespace="blue2")
+        held = {
+            "undeclared": hold(cleanup, ("blue1", "10.1.0.100", 7001, "blue2", 7001)),
+            "bystander": hold(cleanup, PATHS["bystander"]),
+        }
+        file.write_text(SITE)
+        reply = stack.json("apply", str(file), "--yes")
+        assert listed(reply, "connections", held) == {"undeclared"}
+        assert not listed(reply, "unknown", held)
+        assert survivors(held, {"bystander"}) == {"bystander"}
+
+
 def test_a_removed_forward_that_keeps_the_port_is_no_certain_cut(
     stack: Stack, held: dict[str, Held], tmp_path: Path
 ) -> None:

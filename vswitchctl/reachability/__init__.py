@@ -31,7 +31,7 @@ Why sets
 An assertion under `expect.never` or `expect.always` is a claim about all packets and all future VMs. The
 sample packets of `verify` cannot decide it, so the check calculates with sets. The model is independent of
 the compiler, which lets `verify` check one against the other. It knows nothing of conntrack entries, physical
-paths or the host's firewall, so the interruptions of a plan have further checks in `features/conntrack/`.
+paths or the host's firewall, so a plan has further checks for its open connections in `features/conntrack/`.
 
 Each port group has a stand-in, and another for every VM name in a rule, a group, a NAT entry or an assertion.
 A VM with an assigned address could have a further NIC, so `never` also gives it the automatic addresses,

@@ -20,7 +20,6 @@ from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import (
     ALL_ICMP,
     TCP,
-    reply_services,
     whole_protocols,
 )
 from vswitchctl.reachability.stations import Station
@@ -192,11 +191,11 @@ def _answered(replies: Ranges, rules: Filter, bits: int, allowed: Ranges, tracke
     verdicts = rules.verdicts(bits)
     # The reply to a tracked request passes unless a stateless rule denies it.
     denied_statelessly = verdicts.stateless - verdicts.allowed
-    lost_tracked = whole_protocols(reply_services(tracked) & replies & denied_statelessly)
+    lost_tracked = whole_protocols(whole_protocols(tracked) & replies & denied_statelessly)
     # Without a conntrack entry, a reply looks like a first packet, which is invalid in TCP and ICMP.
     untracked = allowed - tracked
     passing_without_entry = verdicts.allowed - (verdicts.tracked & (TCP | ALL_ICMP))
-    lost_untracked = whole_protocols((reply_services(untracked) & replies) - passing_without_entry)
+    lost_untracked = whole_protocols((whole_protocols(untracked) & replies) - passing_without_entry)
     return (tracked - lost_tracked) | (untracked - lost_untracked)
 
 
@@ -237,7 +236,7 @@ def find_drops(side: SideRules, service: Ranges) -> Iterator[Drop]:
         tracked = verdicts.tracked & service
         for reply_bits in _variants(reply_rules, remote):
             if not _answered(site.replies, reply_rules, reply_bits, service, tracked):
-                yield Drop.of(reply_rules, reply_bits, reply_services(service) & site.replies, is_reply=True)
+                yield Drop.of(reply_rules, reply_bits, whole_protocols(service) & site.replies, is_reply=True)
 
 
 def _variants(rules: Filter, remote: Remote) -> Iterator[int]:

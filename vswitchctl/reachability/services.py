@@ -148,7 +148,7 @@ _USUAL: Final = (
 """The services that make good examples, with the best ones first."""
 
 _LINUX_SOURCE_PORTS: Final = "32768-60999"
-_REPLIES: Final = Ranges.union(
+USUAL_REPLIES: Final = Ranges.union(
     (
         _NOT_ICMP - Ranges.union(map(services, PROTOCOLS_WITH_PORTS)),
         *(services(name, [_LINUX_SOURCE_PORTS]) for name in PROTOCOLS_WITH_PORTS),
@@ -156,11 +156,7 @@ _REPLIES: Final = Ranges.union(
         services("icmpv6", [ECHO_REPLY[6]]),
     )
 )
-
-
-def reply_services(some: Ranges) -> Ranges:
-    """Return the replies to some services, for a client that uses the default source ports of Linux."""
-    return whole_protocols(some) & _REPLIES
+"""The replies to a client that uses the default source ports of Linux."""
 
 
 def in_both_versions(some: Ranges) -> Ranges:

@@ -98,7 +98,7 @@ def find_differences(question: Question, answers: Mapping[Origin, Answer]) -> It
         if answer.is_refused != question.is_refused:
             yield f"{answer.asked}: the {origin} site answers {str(answer.content)[:300]}"
     comparable = {
-        origin: set(_list_facts(_narrow(question, answer)))
+        origin: set(_list_facts(_narrow(question, origin, answer)))
         for origin, answer in answers.items()
         if answer.is_refused == question.is_refused
     }
@@ -115,14 +115,15 @@ def _shorten(facts: list[str]) -> str:
     return f"({'; '.join(facts[:_SHOWN_FACTS])}{'; ...' * (len(facts) > _SHOWN_FACTS)})"
 
 
-def _narrow(question: Question, answer: Answer) -> Any:
+def _narrow(question: Question, origin: Origin, answer: Answer) -> Any:
     content = _without_origin(answer.content, _VOLATILE.union(question.without.split()))
     if answer.is_refused:
         return content
     if not isinstance(content, list):
         return _select_fields(question, content)
     rows = [row for row in content if not question.where or question.where.items() <= row.items()]
-    assert rows or not (question.where or question.only), f"{answer.asked} has no row to compare"
+    if not rows and (question.where or question.only):
+        return f"no row to compare in the {origin} site"  # This differs from every other answer.
     return [_select_fields(question, row) for row in rows]
 
 

@@ -84,3 +84,5 @@ class Site:
         self._apply(write_file(self.design, self.origin))
         self.has_rules = True
         self._wait_until_well()
+        # The lists of connections need one that stays open.
+        self.guests["db"].run(f"(sleep 9999 | netcat {self.design.web.address} {ECHO} &)")

@@ -3,9 +3,9 @@
 from tests.support.samples.changed_shop import stored
 from vswitchctl.changes.feature_hooks import HostChange
 from vswitchctl.features.conntrack.changed_paths import NO_RISK
+from vswitchctl.features.conntrack.losses import Losses
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.plan_connections import Verdicts
-from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.model.state.conntrack import Connection, Ends
 
 SITE = """\
@@ -36,6 +36,6 @@ def test_the_loss_of_ipv6_cuts_no_connection_over_ipv4():
     after = stored(text.replace("routes: []", "routes: [{to: 10.5.0.0/16, via: 10.1.0.8}]"))
     connections = [connection("10.1.0.8", "10.1.0.9"), connection("fd00:1::8", "fd00:1::9")]
     change = HostChange(before, after, loop=None)
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, connections)
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, connections)
     assert [sockets.source for sockets in verdicts.cut] == ["fd00:1::8"]
     assert not verdicts.doubtful

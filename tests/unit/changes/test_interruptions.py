@@ -13,10 +13,10 @@ from vswitchctl.changes.rewiring import Rewiring
 from vswitchctl.cli.plan_text import interruption_lines
 from vswitchctl.errors import Unreachable
 from vswitchctl.features.conntrack.changed_paths import NO_RISK
+from vswitchctl.features.conntrack.losses import Losses
 from vswitchctl.features.conntrack.open_connections import OpenConnection, Sockets
 from vswitchctl.features.conntrack.plan import HOOKS
 from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks
-from vswitchctl.features.conntrack.taken_addresses import TakenAddresses
 from vswitchctl.intent.topologies.allocation import allocate_zones
 from vswitchctl.model.state.conntrack import Connection, Ends
 from vswitchctl.model.state.intent import Stored
@@ -261,7 +261,7 @@ def test_a_removed_network_does_not_concern_an_interface_that_shares_its_subnet(
     sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
     connection = OpenConnection(Connection("tcp", request, reply, 1), sockets, client, server="")
     change = HostChange(before, after, loop=None)
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, [connection])
     assert bool(verdicts.doubtful) == is_doubtful
 
 
@@ -283,7 +283,7 @@ def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
         ends.reverse()
     sockets = Sockets("udp", request.source, request.source_port, reply.source, reply.source_port)
     connection = OpenConnection(Connection("udp", request, reply, 1), sockets, *ends)
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, [connection])
     assert not verdicts.cut
     assert bool(verdicts.doubtful) == is_doubtful
 
@@ -303,14 +303,15 @@ def test_a_revoked_udp_flow_that_loses_its_entry_may_be_cut(
 def test_a_stateless_denial_cuts_the_connections_whose_replies_it_drops(old, new, state, is_cut) -> None:
     denials = "    - {direction: out, action: deny, KEYS}\n    - {direction: out, action: deny}"
     text = SHOP.replace("tcp, ports: [5432]}", f"udp, ports: [53]}}\n{denials}")
+    text = text.replace("dhcp: true", "dhcp: {resolvers: host}").replace("10.1.0.11/24", "10.1.0.99/24")
     versions = (stored(text.replace("KEYS", keys)) for keys in (old, new))
     before, after = (replace(one, zones=allocate_zones(one.topology, {}, ())) for one in versions)
     change = HostChange(before, after, None)
     request = Ends("10.1.0.99", "10.1.0.12", 40000, 53)
     entry = Connection("udp", request, Ends("10.1.0.12", "10.1.0.99", 53, 40000), 1, state=state)
     sockets = Sockets("udp", "10.1.0.99", 40000, "10.1.0.12", 53)
-    connection = OpenConnection(entry, sockets, "", "db1:eth0", end="db1:eth0")
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    connection = OpenConnection(entry, sockets, "web1:eth0", "db1:eth0", end="db1:eth0")
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, [connection])
     assert list(verdicts.cut) == [sockets] * is_cut
     assert not verdicts.doubtful
 
@@ -325,7 +326,7 @@ def test_a_connection_counts_once_if_its_router_has_first_seen_a_reply() -> None
         OpenConnection(translated, sockets.swapped(), "", "web1:eth0", router="edge"),
         OpenConnection(Connection("tcp", request, reply, 2), sockets, "web1:eth0", "", end="web1:eth0"),
     ]
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, connections)
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, connections)
     assert list(verdicts.cut) == [sockets]
 
 
@@ -354,7 +355,7 @@ def test_a_new_route_puts_only_its_own_destinations_at_risk(to: str, is_doubtful
     entry = Connection("tcp", request, Ends("203.0.113.5", "10.1.0.11", 443, 40000), 1)
     sockets = Sockets("tcp", "10.1.0.11", 40000, "203.0.113.5", 443)
     connection = OpenConnection(entry, sockets, "web1:eth0", server="", router="edge")
-    verdicts = Verdicts(change, TakenAddresses(change.rewiring), lambda _: NO_RISK, [connection])
+    verdicts = Verdicts(change, Losses(change.rewiring), lambda _: NO_RISK, [connection])
     assert bool(verdicts.doubtful) == is_doubtful
     cuts = HOOKS.cuts(change)
     assert cuts.are_possible and not cuts.interruptions

@@ -1,8 +1,10 @@
 """List the open connections that a change would cut, and report the cases that cannot be predicted.
 
-A host reads its conntrack entries only if the change can cut a connection. It examines at most 50,000
-entries, and lists at most 2,000 connections. For ACLs and NAT, it asks the code that ends connections after a
-change, and for lost paths and routes, it asks the model in `reachability/`.
+A host reads its conntrack entries unless the change is an addition that takes nothing away. It examines at
+most 50,000 entries, and lists at most 2,000 connections. For ACLs and NAT, it asks the code that ends
+connections after a change. It asks the model in `reachability/` about all others, before and after the
+change, so a key that the model learns needs no check here. Beyond 200 questions, a connection is listed as
+unknown if `losses.py` or a changed path concerns it.
 
 If a new route diverts only traffic that NAT tracks, the plan lists just the connections with its destination.
 
@@ -41,11 +43,10 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.features.conntrack.changed_paths import ChangedPaths
 from vswitchctl.features.conntrack.connection_paths import ConnectionPaths, read_gateway_host
 from vswitchctl.features.conntrack.dead_connections import find_stopped_vms, without_dead
+from vswitchctl.features.conntrack.losses import Losses
 from vswitchctl.features.conntrack.open_connections import OpenConnection, OpenConnections
 from vswitchctl.features.conntrack.outdated_translations import translations
 from vswitchctl.features.conntrack.plan_connections import Verdicts, find_abandoned_networks, keeps_zone
-from vswitchctl.features.conntrack.stricter_rules import find_tightened
-from vswitchctl.features.conntrack.taken_addresses import TakenAddresses, inside_subnets
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.interruptions import (
@@ -55,7 +56,8 @@ from vswitchctl.model.views.interruptions import (
     describe_cut,
 )
 from vswitchctl.runtime.plurals import counted
-from vswitchctl.topology.queries.routing import find_router, next_hop_network
+from vswitchctl.topology.queries.emulated_links import links_with_total_loss
+from vswitchctl.topology.queries.routing import next_hop_network
 from vswitchctl.topology.similar_names import list_some
 
 MAX_LISTED: Final = 2_000
@@ -69,12 +71,11 @@ class _Risks:
         before = change.before
         after = change.after
         self.rewiring = change.rewiring
-        self.tightened, self.tightened_stateless = find_tightened(self.rewiring)
+        self.losses = Losses(self.rewiring)
         # These interfaces lose their conntrack entries in the change.
         self.forgetful = set[str]()
         self.changed_nat_routers = set[str]()
         self.abandoned = find_abandoned_networks(self.rewiring)
-        self.taken = TakenAddresses(self.rewiring)
         self.paths = ChangedPaths(change)
         if after is None or self.rewiring.is_unchanged:
             return
@@ -87,13 +88,13 @@ class _Risks:
                 self.changed_nat_routers.add(name)
 
     def __bool__(self) -> bool:
-        return bool(self.tightened or self.concern_peers)
+        return bool(self.losses.rules or self.concern_peers)
 
     @property
     def concern_peers(self) -> bool:
         """Check whether a connection may be cut that only the zone of its other end knows."""
         changes_paths = self.rewiring.disturbed or self.rewiring.rerouted or self.paths
-        loses_peers = self.abandoned or self.taken or any(self.rewiring.diverted.values())
+        loses_peers = self.abandoned or self.losses.are_beyond_rules or any(self.rewiring.diverted.values())
         return bool(self.forgetful or self.changed_nat_routers or changes_paths or loses_peers)
 
 
@@ -116,9 +117,19 @@ def _changes_nat(rewiring: Rewiring, before: Stored, after: Stored, router: str)
 
 def find_cuts(change: HostChange) -> Cuts:
     risks = _Risks(change)
-    if not risks:
+    if risks:
+        return Cuts(are_possible=True, interruptions=list(_list_interruptions(change, risks)))
+    if not _may_worsen(risks.rewiring):
         return Cuts()
-    return Cuts(are_possible=True, interruptions=list(_list_interruptions(change, risks)))
+    # No known loss is involved, so only the model's own findings are worth a line.
+    found = [entry for entry in _open_connections_at_risk(change, risks) if entry.connections]
+    return Cuts(are_possible=bool(found), interruptions=found)
+
+
+def _may_worsen(rewiring: Rewiring) -> bool:
+    """Check whether a change alters an existing part of the layout."""
+    has_other_losses = links_with_total_loss(rewiring.old) != links_with_total_loss(rewiring.new)
+    return not rewiring.is_unchanged or has_other_losses
 
 
 def _list_interruptions(change: HostChange, risks: _Risks) -> Iterator[InterruptionView]:
@@ -192,14 +203,14 @@ def _open_connections_at_risk(change: HostChange, risks: _Risks) -> Iterator[Int
             names,
             change.switch.appctl,
             change.loop.snapshot().last_pass.desired.answers_for,
-            None if risks.concern_peers else risks.tightened,
+            None if risks.concern_peers or _may_worsen(risks.rewiring) else risks.losses.rules,
         )
     except VswitchctlError as error:
         yield _unknown(f"may cut connections on host '{host}', which cannot list them: {error.message}", host)
         return
     live = without_dead(risks.rewiring, connections, find_stopped_vms(risks.rewiring, names))
     paths = ConnectionPaths(risks.paths, host, partial(read_gateway_host, change))
-    verdicts = Verdicts(change, risks.taken, paths.risk, live)
+    verdicts = Verdicts(change, risks.losses, paths.risk, live)
     cut = list(verdicts.cut.values())
     yield from _describe(risks.rewiring, cut[:MAX_LISTED], host, InterruptionKind.CONNECTIONS)
     if len(cut) > MAX_LISTED:
@@ -225,8 +236,8 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
         if any(rule.action == "allow" and not rule.stateful for rule in rules)
     }
     ends = []
-    may_lose_path = {*rewiring.disturbed, *risks.paths.of_interfaces, *_find_misled(risks)}
-    for end in sorted({*risks.tightened_stateless, *risks.forgetful, *may_lose_path}):
+    may_lose_path = {*rewiring.disturbed, *risks.paths.of_interfaces}
+    for end in sorted({*risks.losses.list_untracked(), *risks.forgetful, *may_lose_path}):
         interface = rewiring.interfaces.get(end)
         if interface is not None and (not _is_tracked(before, end) or stateless.intersection(interface.acls)):
             ends.append(end)
@@ -238,16 +249,6 @@ def _untracked(before: Stored, risks: _Risks) -> Iterator[InterruptionView]:
             message=f"may cut connections of {names}, which cannot be listed, because only stateful ACLs and "
             "NAT track connections",
         )
-
-
-def _find_misled(risks: _Risks) -> Iterator[str]:
-    """Yield the interfaces that lose the route to a network of their router to another interface."""
-    old = risks.rewiring.old
-    for end, taken in risks.taken.by_other_interface.items():
-        interface = risks.rewiring.interfaces.get(end)
-        router = find_router(old, interface.network) if interface else None
-        if router is not None and taken & inside_subnets(old, router):
-            yield end
 
 
 def _describe(
