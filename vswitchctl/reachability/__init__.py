@@ -53,6 +53,9 @@ the uplink that an outside address can use. The check relies on an exit host to 
 routers, except to the host's own address, which the file lacks. A connection that needs that address or an
 outside router is undecided, and so is one in *doubt*, which may fail outside the topology.
 
+`always` finds an undeclared system behind an uplink, or behind the next hop or TUN node at which the file
+places its address. It then assumes that this endpoint forwards the packets, and says so.
+
 A path that may be too deep for Open vSwitch leaves `always` undecided, unless its patch links alone break the
 assertion.
 

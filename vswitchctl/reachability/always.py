@@ -19,6 +19,7 @@ from vswitchctl.reachability.connections import RoundTrip, find_drops, usable_ro
 from vswitchctl.reachability.deep_paths import check_depth
 from vswitchctl.reachability.doubts import Doubt, list_doubts
 from vswitchctl.reachability.lossy_links import check_total_loss
+from vswitchctl.reachability.next_hops import find_hop_of_endpoints, list_systems_behind
 from vswitchctl.reachability.outcome import (
     HOLDS,
     NO_PAIR,
@@ -45,6 +46,7 @@ from vswitchctl.reachability.services import (
     choose_service,
 )
 from vswitchctl.reachability.stations import Label, Station
+from vswitchctl.topology.similar_names import list_some
 
 
 class _Side(NamedTuple):
@@ -52,13 +54,15 @@ class _Side(NamedTuple):
 
     addresses: Ranges
     parties: Sequence[Party]
+    is_outside: bool = False
     is_internet: bool = False
 
 
 def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     sending_stations, outer_senders = _select(site, assertion.senders)
     receiving_stations, outer_receivers = _select(site, assertion.receivers)
-    for station in chain(sending_stations, receiving_stations):
+    outer_stations = chain.from_iterable(map(_all_members, (*outer_senders, *outer_receivers)))
+    for station in chain(sending_stations, receiving_stations, outer_stations):
         if station.bypasses:
             return bypassed(station)
         if station.controlled_bridge:
@@ -73,11 +77,12 @@ def check_always(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
 
 def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side], wanted: Ranges) -> Outcome:
     is_checked = False
+    forwarders = set[str]()
     doubts: list[Iterator[Outcome]] = []  # These are only calculated if nothing is broken.
     for sender, receiver in product(senders, receivers):
         site.work.spend()
         pair = find_pair(_all_members(sender), _all_members(receiver))
-        if pair is None or all(station.port.is_uplink for station in pair):
+        if pair is None or (sender.is_outside and receiver.is_outside):
             continue
         is_checked = True
         packet_sets = _asserted_packets(sender, receiver, wanted)
@@ -88,7 +93,8 @@ def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side
             broken = next(_failures(site, sender, receiver, packets, trips), None)
             if broken:
                 return broken
-            if _is_outside(sender) != _is_outside(receiver):
+            if sender.is_outside or receiver.is_outside:
+                forwarders.update(_list_used_forwarders(site, sender, receiver, packets))
                 is_internet = sender.is_internet or receiver.is_internet
                 doubts.append(_doubts(site, packets, same_trips, is_internet=is_internet))
     if not is_checked:
@@ -97,7 +103,25 @@ def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side
     all_receivers = chain.from_iterable(map(_all_members, receivers))
     too_deep = check_depth(site, all_senders, all_receivers)
     all_lost = check_total_loss(site.topology, chain.from_iterable(map(_all_members, (*senders, *receivers))))
-    return all_lost or too_deep or next(chain.from_iterable(doubts), HOLDS)
+    return all_lost or too_deep or next(chain.from_iterable(doubts), _holding(forwarders))
+
+
+def _list_used_forwarders(site: Site, sender: _Side, receiver: _Side, packets: PacketSet) -> Iterator[str]:
+    """Yield the next hops and TUN nodes through which some of the connections pass."""
+    for party in (sender if sender.is_outside else receiver).parties:
+        if not party.port.is_uplink:
+            alone = [
+                side._replace(parties=[party]) if side.is_outside else side for side in (sender, receiver)
+            ]
+            if any(_arriving(_list_round_trips(site, alone[0], alone[1], packets))):
+                yield party.members[0].name
+
+
+def _holding(forwarders: set[str]) -> Outcome:
+    if not forwarders:
+        return HOLDS
+    verb = "forwards" if len(forwarders) == 1 else "forward"
+    return Outcome("holds", assumption=f"{list_some(sorted(forwarders))} {verb} it")
 
 
 def _up_to_controller(station: Station) -> Outcome:
@@ -134,14 +158,10 @@ def _doubts(
             yield doubt.outcome
 
 
-def _is_outside(side: _Side) -> bool:
-    return side.parties[0].port.is_uplink
-
-
-def _select(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], _Side | None]:
+def _select(site: Site, selector: Selector) -> tuple[dict[Station, Ranges], list[_Side]]:
     """Return the selected endpoints with their selected addresses, and the selected part of the outside."""
     labels, addresses = site.resolve(selector)
-    return _select_endpoints(site, labels, addresses), _select_outside(site, labels, addresses)
+    return _select_endpoints(site, labels, addresses), list(_select_outside(site, labels, addresses))
 
 
 def _select_endpoints(site: Site, labels: Sequence[Label], addresses: Ranges) -> dict[Station, Ranges]:
@@ -174,11 +194,23 @@ def _prefer_assigned(station: Station, primary: Ranges) -> Ranges:
     return Ranges.union((station.assigned & version) or (primary & version) for version in VERSIONS.values())
 
 
-def _select_outside(site: Site, labels: Sequence[Label], addresses: Ranges) -> _Side | None:
+def _select_outside(site: Site, labels: Sequence[Label], addresses: Ranges) -> Iterator[_Side]:
+    """Yield the undeclared systems. Those behind a future VM have a side for each of its port groups."""
     is_internet = OUTSIDE in labels or addresses == EVERY_ADDRESS
     outer = internet(site.topology) if is_internet else addresses & undeclared_addresses(site.topology)
-    uplinks = list(site.merge(site.uplinks if outer else (), "in"))
-    return _Side(outer, uplinks, is_internet) if uplinks else None
+    if not outer or (addresses == EVERY_ADDRESS and not site.uplinks):
+        return
+    behind = list(list_systems_behind(site, outer))
+    future = [found for found in behind if found.party.members[0].is_stand_in]
+    declared = [found for found in behind if not found.party.members[0].is_stand_in]
+    parties = [*site.merge(site.uplinks, "in"), *(found.party for found in declared)]
+    if not site.uplinks:
+        outer = Ranges.union(found.addresses for found in declared)
+    outer -= Ranges.union(found.addresses for found in future)
+    if outer:
+        yield _Side(outer, parties, is_outside=True, is_internet=is_internet)
+    for found in future:
+        yield _Side(found.addresses, [found.party, *parties], is_outside=True, is_internet=is_internet)
 
 
 def _is_endpoint(station: Station) -> bool:
@@ -195,7 +227,7 @@ def _stations_with_label(site: Site, label: Label) -> list[Station]:
 
 
 def _group_into_sides(
-    site: Site, stations: dict[Station, Ranges], outside: _Side | None, direction: str
+    site: Site, stations: dict[Station, Ranges], outside: Iterable[_Side], direction: str
 ) -> Iterator[_Side]:
     """Yield one side for each group of stations that behave alike, and then the outside."""
     reply_direction = "in" if direction == "out" else "out"
@@ -215,8 +247,7 @@ def _group_into_sides(
 
     for party in site.merge(stations, direction, distinguish=distinguish):
         yield _Side(Ranges.union({stations[member] for member in party.members}), [party])
-    if outside is not None:
-        yield outside
+    yield from outside
 
 
 def _all_members(side: _Side) -> Iterator[Station]:
@@ -224,10 +255,10 @@ def _all_members(side: _Side) -> Iterator[Station]:
 
 
 def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
-    """Yield the stations of a side that can use one of the addresses. An uplink can use any."""
-    if addresses == EVERY_ADDRESS:  # This also selects the stations that have no address.
+    """Yield the stations of a side that can use one of the addresses. The outside can use any."""
+    if side.is_outside or addresses == EVERY_ADDRESS:  # The latter also selects those without an address.
         return _all_members(side)
-    return (member for member in _all_members(side) if member.port.is_uplink or member.addresses & addresses)
+    return (member for member in _all_members(side) if member.addresses & addresses)
 
 
 def _asserted_packets(sender: _Side, receiver: _Side, wanted: Ranges) -> list[PacketSet]:
@@ -286,13 +317,26 @@ def _failure(
     site: Site, sender: _Side, receiver: _Side, pair: tuple[Station, Station], packets: PacketSet
 ) -> Outcome:
     """Explain why no certain way carries a connection."""
-    if not _is_outside(receiver):
+    if not receiver.is_outside:
         relayed = _list_round_trips(site, sender, receiver, packets, relayed=True)
-        if _is_outside(sender):  # It needs a relay only if it is behind a router, through which it leaves.
+        if sender.is_outside:  # It needs a relay only if it is behind a router, through which it leaves.
             relayed = (trip for trip in relayed if trip.way.returns_inside is not None)
         if not subtract([packets], _arriving(relayed), site.work):
             return _depends_on_outside(pair)
+    if sender.is_outside or receiver.is_outside:
+        inner, address = (pair[1], packets.sources) if sender.is_outside else (pair[0], packets.targets)
+        hop = find_hop_of_endpoints(site, inner.port.network, address)
+        if hop and not any(_list_round_trips(site, sender, receiver, packets)):
+            return _depends_on_own_route(inner, hop)
     return _broken(site, sender, receiver, pair, packets)
+
+
+def _depends_on_own_route(endpoint: Station, hop: Station) -> Outcome:
+    return Outcome(
+        "undecided",
+        f"the connection works only if {endpoint.name} has its own route through {hop.name}",
+        remedy="give the router that route, or test the path with 'vswitchctl trace' instead",
+    )
 
 
 def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
@@ -304,15 +348,15 @@ def _depends_on_outside(pair: tuple[Station, Station]) -> Outcome:
     )
 
 
-def _example_on_trip(asserted: Example, trip: RoundTrip) -> Example:
+def _example_on_trip(asserted: Example, trip: RoundTrip, sender: _Side, receiver: _Side) -> Example:
     """Describe an asserted packet as it travels on a round trip, with its uplinks and NAT."""
     way, at_sender, at_receiver = trip
     source = asserted.source
     seen_source = way.pool.paired_address(source) if way.pool else (way.seen or way.sources).edges[0]
     uses_nat = bool(way.seen or way.targets)
     return Example(
-        sender=at_sender.party.members[0] if asserted.sender.port.is_uplink else asserted.sender,
-        receiver=at_receiver.party.members[0] if asserted.receiver.port.is_uplink else asserted.receiver,
+        sender=at_sender.party.members[0] if sender.is_outside else asserted.sender,
+        receiver=at_receiver.party.members[0] if receiver.is_outside else asserted.receiver,
         source=source,
         destination=way.destinations.edges[0],
         packet=Packet.of(way.services.edges[0]),
@@ -335,7 +379,7 @@ def _broken(
     remedy = "connect the two, or change the assertion"
     trip = next(_list_round_trips(site, sender, receiver, packets), None)
     if trip is not None:
-        example = _example_on_trip(example, trip)
+        example = _example_on_trip(example, trip, sender, receiver)
         sent = Ranges.one(trip.way.services.edges[0])
         causes = [drop.describe(example.sender) for drop in find_drops(trip.at_sender, sent)]
         causes += [drop.describe(example.receiver) for drop in find_drops(trip.at_receiver, packets.services)]

@@ -157,7 +157,10 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
         # In an outside network, the addresses of NAT are on the link.
         return routes.by_gateway | (routes.on_link & ways.nat_addresses(party.port.network))
     # The way stays on the link, but the gateway may send a packet back to the other party on that link.
-    via_gateway = routes.by_gateway & ways.routed_addresses(party.port.network)
+    via_gateway = routes.by_gateway
+    is_behind_next_hop = other.port.hops and not other.port.is_uplink and not other.terminal.addresses
+    if not is_behind_next_hop:
+        via_gateway &= ways.routed_addresses(party.port.network)
     if via_gateway:
         via_gateway &= ways.delivered_to(other.terminal, ways.origin_of(party.port))
     return routes.on_link | via_gateway
