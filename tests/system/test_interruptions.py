@@ -113,8 +113,8 @@ CASES = {
     "renamed group": Case("clients", "callers"),
     "renamed namespace": Case("web1", "web9", "routed nat", "untracked", "recreated"),
     "renamed bridge": Case("br-two", "br-new", kinds="recreated"),
-    "renamed network": Case("back", "rear", unknown="forward", kinds="recreated"),
-    "renamed tenant": Case("red", "green", unknown="nat forward", kinds="recreated"),
+    "renamed network": Case("back", "rear", kinds="recreated"),
+    "renamed tenant": Case("red", "green", unknown="nat", kinds="recreated"),
     "renamed router": Case("edge", "border"),
 }
 ALWAYS_ON_KERNEL = ("revoked rule", "first ACL", "new NAT address", "renamed router")
@@ -261,7 +261,7 @@ def test_the_plan_announces_the_connections_that_an_addition_cuts(name, stack, t
         for old, new in replacements:
             text = text.replace(old, new)
         file.write_text(text)
-        reply = stack.json("apply", str(file), "--yes")
+        reply = stack.json("apply", str(file), "--yes", "--accept=lan-address-in-use")
         cut = listed(reply, "connections", held)
         unknown = listed(reply, "unknown", held)
         assert cut == set(expected_cut.split())

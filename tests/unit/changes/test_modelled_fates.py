@@ -122,6 +122,13 @@ def test_another_target_of_a_forward_can_deny_a_hidden_client(hidden, denied, fa
     assert judge(SITE, new, [connection]) == [fate]
 
 
+def test_the_subnet_of_an_unrouted_network_takes_no_peer_away():
+    new = SITE.replace("networks:\n", "networks:\n  lab: {subnets: 172.16.0.0/16}\n", 1)
+    assert judge(SITE, new, [opened("10.1.0.11", "172.16.5.9")]) == [""]
+    routed = new.replace("/16}", "/16, gateway: 172.16.0.1}").replace("[lan]", "[lan, lab]")
+    assert judge(SITE, routed, [opened("10.1.0.11", "172.16.5.9")]) == ["cut"]
+
+
 def test_beyond_the_limit_only_the_connections_that_a_change_concerns_are_in_doubt(monkeypatch):
     built = []
     inquiry = modelled_fates.Inquiry
