@@ -32,6 +32,7 @@ def _describe(declared: Written, name: str, domains: ObservedDomains) -> Adopted
         addresses=defined.addresses,
         forward=defined.forward,
         mtu=defined.mtu or None,
+        services=defined.services,
         successors=successors,
     )
 

@@ -36,6 +36,9 @@ _IN_LIBVIRT = (Origin.JOINED, Origin.ADOPTED)
 """Only these have a libvirt network with port groups."""
 
 _HOW_IT_JOINED = "joined joined_vms later_vms involved portgroup description domain type addresses_from"
+_HOW_IT_JOINED += " dns_name"
+"""An adopted guest tells libvirt its DNS name, whereas our own service names a guest after its VM."""
+
 _SIZES = "nodes links networks ports flows"
 """These count the machinery too."""
 

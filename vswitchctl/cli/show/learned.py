@@ -61,7 +61,9 @@ def read_all_addresses(site: Site) -> list[LeasedAddress]:
 def _list_learned(site: Site, declared: Sequence[LeasedAddress]) -> Iterator[LearnedAddress]:
     gateways = [row for row in declared if row.kind == "gateway" and row.holder and row.subnet]
     seen = {(row.topology, row.network, row.address) for row in declared}
-    macs = _read_macs(site) if gateways else ()
+    known = _read_macs(site) if gateways else ()
+    # In an adopted network, a router has an address that no VM knows, and that is not learned either.
+    macs = [view for view in known if (view.kind, view.port) != ("declared", "gateway")]
     # Every bridge knows the machine, but only the last one knows the port that leads to it.
     bridges = {view.bridge for view in macs}
     for view in sorted(macs, key=lambda view: (view.kind != "declared", view.port in bridges)):

@@ -12,9 +12,9 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.trace import LookupRequest, LookupView
 from vswitchctl.reconcile.handle import LoopHandle
-from vswitchctl.topology.queries.adopted import find_libvirts_resolver
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.resolved.lookup import named_nodes
+from vswitchctl.topology.resolved.networks import resolve_network
 lazy from vswitchctl.drivers.dnsmasq.service_lookup import look_up
 
 
@@ -47,7 +47,7 @@ def _find_service(loop: LoopHandle, request: LookupRequest) -> tuple[str, str]:
             if spec.owner == owner:
                 addresses = (found.address for found in service_addresses(stored.topology, request.network))
                 return namespace, str(min(addresses, key=lambda address: address.version))
-        resolver = find_libvirts_resolver(stored.topology.networks[request.network])
+        resolver = resolve_network(stored, request.network).libvirts_resolver
         if resolver and any(
             found.network == request.network for found in list_host_bridges(stored, loop.host)
         ):
@@ -73,7 +73,7 @@ def resolve_destination(
         return ""
     if named_nodes(hosts.names.intent, text or ""):  # The name of a node takes precedence.
         return ""
-    resolver = find_libvirts_resolver(network)
+    resolver = resolve_network(source.stored, source.network).libvirts_resolver
     if resolver and (loss := find_loss(resolver)):
         raise NotFound(
             f"'{text}' is not a node, and {source.end} cannot ask libvirt's DNS service for it: {loss}",

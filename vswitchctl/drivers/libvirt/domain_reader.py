@@ -186,6 +186,7 @@ def _build_network(network: Any, uri: str) -> LibvirtNetwork:
         portgroups=parsed.portgroups,
         addresses=parsed.addresses,
         mac=parsed.mac,
+        services=parsed.services,
         mtu=parsed.mtu,
         problem=parsed.problem,
     )

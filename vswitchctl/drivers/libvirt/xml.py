@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 from typing import Final
 
+from vswitchctl.model.state.adopted_networks import DEFAULT_SERVICES, MAX_DOMAIN_LENGTH, LibvirtServices
 from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings
 from vswitchctl.model.state.domains import DomainInterface
 from vswitchctl.runtime.plurals import counted
@@ -209,6 +210,7 @@ class Network:
     problem: str = ""
     mtu: int = 0
     mac: str = ""
+    services: LibvirtServices = DEFAULT_SERVICES
 
 
 def network(text: str) -> Network:
@@ -227,6 +229,17 @@ def network(text: str) -> Network:
         addresses=tuple(filter(None, map(parse_address, root.findall("ip")[:MAX_INTERFACES]))),
         mtu=_parse_number(_get(root.find("mtu"), "size")),
         mac=_get(root.find("mac"), "address").lower(),
+        services=_parse_services(root),
+    )
+
+
+def _parse_services(root: ET.Element) -> LibvirtServices:
+    """Read what a network's dnsmasq offers (https://libvirt.org/formatnetwork.html#addressing)."""
+    with_dhcp = (node for node in root.findall("ip") if node.find("dhcp") is not None)
+    return LibvirtServices(
+        has_dhcp=any(":" not in _get(node, "address") for node in with_dhcp),
+        has_dns=_get(root.find("dns"), "enable") != "no",
+        domain=_get(root.find("domain"), "name")[:MAX_DOMAIN_LENGTH],
     )
 
 

@@ -9,6 +9,21 @@ from vswitchctl.model.state.owner import Owner
 
 FEATURE: Final = "adopted_networks"
 
+MAX_DOMAIN_LENGTH: Final = 253
+"""RFC 1035 section 2.3.4 allows no longer name."""
+
+
+class LibvirtServices(NamedTuple):
+    """What libvirt's dnsmasq offers a network. `has_dhcp` is about IPv4."""
+
+    has_dhcp: bool = False
+    has_dns: bool = True
+    domain: str = ""
+
+
+DEFAULT_SERVICES: Final = LibvirtServices()
+"""libvirt's default, which also stands for the services of a host that has not reported them."""
+
 
 class AdoptedFacts(BaseModel):
     """The facts of an adopted network, as its host has last read them from libvirt.
@@ -28,6 +43,7 @@ class AdoptedFacts(BaseModel):
     addresses: tuple[InterfaceAddress, ...] = ()
     forward: str = ""
     mtu: Mtu | None = None
+    services: LibvirtServices = DEFAULT_SERVICES
     successors: tuple[tuple[str, DomainName], ...] = ()
 
 

@@ -6,6 +6,7 @@ from ipaddress import ip_interface
 from typing import Literal, NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
+from vswitchctl.model.state.adopted_networks import DEFAULT_SERVICES, LibvirtServices
 from vswitchctl.runtime.differences import only_keys
 
 BYPASS_REASONS: Mapping[str, str] = {
@@ -141,6 +142,7 @@ class LibvirtNetwork:
     mtu: int = 0
     autostart: bool = False
     mac: str = ""
+    services: LibvirtServices = DEFAULT_SERVICES
 
     @property
     def subnets(self) -> tuple[str, ...]:
