@@ -14,7 +14,7 @@ from vswitchctl.topology.queries.dns_names import closed_subnets
 
 
 class Narrowing(NamedTuple):
-    """What the rules of an interface allow before a change, but not after it.
+    """The traffic that the rules of an interface allow before a change, but not after it.
 
     - `loses_tracked` and `loses_untracked` say whether conntrack knows the connections that lose a rule.
     - `peers` and `dropped` have the addresses and the services that a stateless rule begins to drop, which
@@ -30,7 +30,7 @@ class Narrowing(NamedTuple):
 
 
 class _Peer(NamedTuple):
-    """Some addresses, with the bits that the rules of each version give them beside those of the address."""
+    """Some addresses, with the further bits that a DNS name or a MAC address gives them in each version."""
 
     addresses: Ranges
     old_bits: int

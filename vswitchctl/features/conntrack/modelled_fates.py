@@ -1,6 +1,6 @@
 """Ask the model in `reachability/` whether open connections still work after a change."""
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from enum import Enum, auto
 from functools import cached_property
 from itertools import product
@@ -11,11 +11,13 @@ from vswitchctl.features.conntrack.open_connections import OpenConnection
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.reachability.addresses import parse_address, version_of
 from vswitchctl.reachability.attachments import attachment_of
+from vswitchctl.reachability.parties import Site
 from vswitchctl.reachability.questions import CLIENT_PORT, Answer, End, Inquiry, Question
 from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import WHOLE, services
 from vswitchctl.reachability.stations import Station, declared_addresses
 from vswitchctl.reachability.work import TooMuchWork, Work
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.nat import group_routers_by_outside_network
 from vswitchctl.topology.resolved.nat import find_nat_receivers
 
@@ -185,7 +187,7 @@ class ModelledFates:
                     before._replace(network=successor) if successor in self._rewiring.new.networks else None
                 )
                 yield _Holder(port.network, before, after)
-            else:
+            elif text != self._rewiring.old.networks[port.network].host_ip:
                 yield self._hold_at_interface(station.name, address)
 
     def _hold_at_interface(self, end: str, address: Ranges) -> _Holder:
@@ -196,16 +198,25 @@ class ModelledFates:
 
     @cached_property
     def _open_stations(self) -> list[Station]:
-        """Return the stations that can use undeclared addresses. One stands for all its unchanged twins."""
-        site = self._old.site
-        touched = set(self._rewiring.touched)
-        by_kind = {}
-        for station in site.stations:
-            if station.port.forged and station.name in self._rewiring.interfaces:
-                routes = attachment_of(station, site.attachments).routes
-                kind = station.name if station.name in touched else (station.port, station.acls, routes)
-                by_kind[kind] = station
-        return [*site.uplinks, *by_kind.values()]
+        """Return the stations that can use undeclared addresses.
+
+        Two stand for all that are alike in both versions, because one of them may be the other end.
+        """
+        old = self._old.site
+        new = self._new.site
+        successors = {station.name: station for station in new.stations}
+
+        def compare(station: Station) -> Hashable:
+            successor = successors.get(self._rewiring.successor(station.name) or "")
+            return _describe_station(old, station), successor and _describe_station(new, successor)
+
+        linked = self._rewiring.interfaces
+        by_kind = group_by((one for one in old.stations if one.port.forged and one.name in linked), compare)
+        return [*old.uplinks, *(*alike[:2] for alike in by_kind.values())]
+
+
+def _describe_station(site: Site, station: Station) -> Hashable:
+    return station.port, station.acls, attachment_of(station, site.attachments).routes
 
 
 def _has_stateless_ports(topology: Topology) -> bool:

@@ -14,7 +14,7 @@ MAX_DOMAIN_LENGTH: Final = 253
 
 
 class LibvirtServices(NamedTuple):
-    """What libvirt's dnsmasq offers a network. `has_dhcp` is about IPv4."""
+    """The services of libvirt's dnsmasq in a network. `has_dhcp` is about IPv4."""
 
     has_dhcp: bool = False
     has_dns: bool = True
