@@ -357,6 +357,7 @@ def test_status_names_a_forward_policy_and_its_remedy_works(stack, applied):
         faults = until(lambda: len(found := exit_faults(stack)) == 2 and found, "both routers are reported")
         assert all("drops the IPv4 packets of router" in fault["reason"] for fault in faults)
         for fault in faults:
+            assert fault["remedy"].startswith("The cause is the policy of chain ip filter FORWARD.")
             for command in fault["remedy"].partition(": ")[2].split("; "):
                 run(*shlex.split(command))
         until(lambda: not exit_faults(stack), "the fault is gone")

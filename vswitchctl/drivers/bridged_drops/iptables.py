@@ -1,4 +1,4 @@
-"""Turn the output of iptables-save into steps. The options are those of iptables-extensions(8)."""
+"""Turn the output of iptables-save into steps. iptables-extensions(8) describes the options."""
 
 import re
 from collections import defaultdict

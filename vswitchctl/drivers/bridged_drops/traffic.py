@@ -14,7 +14,7 @@ type Verdict = Literal["accept", "drop", "return", "jump", "goto"]
 
 
 class Step(NamedTuple):
-    """What a rule does with the packets that it matches. `text` changes only if that may change."""
+    """The effect of a rule on some traffic. `text` changes only if the effect may have changed."""
 
     match: Match
     verdict: Verdict

@@ -23,9 +23,9 @@ The copy has the elements of sets, but no sockets, no programs behind queues and
 a rule that depends on those, or if the rules do not load, the question raises `Unknown`. A caller then warns,
 and neither refuses a change nor takes the answer for "no". Filters of tc and XDP are not part of the copy.
 
-What the copy is not used for
------------------------------
-A health check sends a live probe where it can, because only that has the host's real state, and asks the copy
+Live probes and adoptions
+-------------------------
+A health check sends a live probe if it can, because only that has the host's real state, and asks the copy
 just for the name of the dropping rule. Single packets also cannot show that *no* packet is dropped, so an
 adoption reads the rules instead, with `drivers/bridge_rules.py` and `drivers/bridged_drops/`.
 """

@@ -232,7 +232,7 @@ class Copy:
                 raise Unknown(f"{rule} depends on something that a copy of the firewall lacks")
 
     def _list_matched(self) -> Iterator[_Matched]:
-        """Count with iptables where it has loaded the rules, because its legacy backend has no trace."""
+        """Count with iptables if it has loaded the rules, because its legacy backend has no trace."""
         for program, family in self._programs.items():
             for matched in _read_counters(program, family, run(f"{program}-save", "-c")):
                 if program.endswith("-legacy") or matched.rule.chain[:2] not in self._native_tables:

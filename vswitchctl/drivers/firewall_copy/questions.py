@@ -28,7 +28,7 @@ MAX_PACKETS: Final = 50_000
 """A question that needs more packets has no answer, because it would take several seconds."""
 
 MAX_PORTS: Final = 256
-"""Of a longer range of ports, only the ends and the numbers in the rules are tried."""
+"""A question tries only the ends of a longer range of ports, and the numbers in the rules."""
 
 MAX_DROPS: Final = 8
 RETRY_INTERVAL: Final = 600.0
@@ -139,7 +139,7 @@ def _limit(packets: int) -> None:
 
 
 def _select_outer(named: Sequence[Address], routing: Routing, device: str) -> list[Address]:
-    """Return the sources that can arrive on a device, which those of the host's other subnets cannot."""
+    """Return the addresses that can arrive on a device, because they are in no other subnet of the host."""
     index = socket.if_nametoindex(device)
     own = {ip_interface(text).ip for _, text in routing.addresses}
     inner = [ip_interface(text).network for other, text in routing.addresses if other != index]
