@@ -9,6 +9,7 @@ from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.changes.topology_files import TopologyFiles
 from vswitchctl.changes.upgrade_keys import loss_warnings
+from vswitchctl.intent.topologies.history import decode_patch
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.topology import TopologyDocument
@@ -159,3 +160,19 @@ def test_a_vlan_without_a_gateway_keeps_forwarding_only_if_0_14_stored_it(
     client = connect()
     assert resolvers(current(client, 4).topology) == ENDED
     assert resolvers(client.document("site", 3)[0]) == kept
+
+
+def test_a_direct_tunnel_is_read_as_plain_but_stored_without_the_key(
+    server: IntentServer, connect: Open
+) -> None:
+    bridges = "nodes: {a: {kind: bridge, host: hv1}, b: {kind: bridge, host: hv2}}\n"
+    text = OVERLAY.partition("nodes")[0] + bridges + "links: [{ends: [a, b], encryption: none}]\n"
+    connect().submit(request(text))
+    assert connect().submit(request(text)).generation == 1
+    connect().submit(request(text.replace("[a, b],", "[b, a], cost: 2,")))
+    client = connect()
+    topologies = [current(client, 2).topology, client.document("site", 1)[0]]
+    topologies += [version.topology for version in client.past("site").walk_back()]
+    assert [link.encryption for topology in topologies for link in topology.links] == ["none"] * 4
+    assert "encryption" not in str(server.rows("Link"))
+    assert not [row for row in server.rows("Generation") if "encryption" in str(decode_patch(row["back"]))]

@@ -25,7 +25,7 @@ networks:
     libvirt: true
     portgroups: {default: {acls: web}, lb: {allowed: [{ip: 10.1.0.100}, {mac: "00:00:5e:00:01:07"}]}}
 nodes: {br1: {kind: bridge, host: hv1}, br2: {kind: bridge, host: hv2}}
-links: [{ends: [br1, br2]}]
+links: [{ends: [br1, br2], encryption: none}]
 acls:
   web:
     - {direction: in, action: allow, from: {interface: web/web1}}

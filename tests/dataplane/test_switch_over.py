@@ -36,7 +36,7 @@ name: t
 hosts: {hv0: {address: 192.0.2.1}, hv1: {address: 192.0.2.2}}
 networks: {web: {subnets: [10.1.0.0/16], libvirt: true}}
 nodes: {br0: {kind: bridge, host: hv0}, br1: {kind: bridge, host: hv1}}
-links: [{ends: [br0, br1]}]
+links: [{ends: [br0, br1], encryption: none}]
 """
 
 

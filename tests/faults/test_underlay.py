@@ -134,7 +134,7 @@ def test_an_address_on_a_tun_device_is_reported_as_such(lab, tmp_path):
         "nodes:\n"
         "  tun-1: {kind: bridge, host: hv1, datapath: netdev}\n"
         "  tun-2: {kind: bridge, host: hv2, datapath: netdev}\n"
-        "links: [{ends: [tun-1, tun-2], kind: geneve}]\n"
+        "links: [{ends: [tun-1, tun-2], kind: geneve, encryption: none}]\n"
     )
     for number in (1, 2):
         commands = (

@@ -119,7 +119,7 @@ def topology(tor1: dict[str, Any] | None, webs: int = 1, **uplink: Any) -> dict[
     links = [{"ends": [f"{name}:eth0", "br-1"]} for name in names]
     if tor1 is not None:
         nodes |= {"tor1": tor1, "port7": {"kind": "uplink", "interface": "eth7", "network": "lan", **uplink}}
-        links += [{"ends": ["port7", "tor1"]}, {"ends": ["tor1", "br-1"]}]
+        links += [{"ends": ["port7", "tor1"]}, {"ends": ["tor1", "br-1"], "encryption": "none"}]
     return {
         "name": "net",
         "hosts": {"hv1": {"address": "192.0.2.1"}},
@@ -270,10 +270,13 @@ def test_a_switch_without_a_database_for_us_gets_flows_if_it_takes_them(home: Ho
 def test_a_remote_switch_gets_the_group_for_its_equal_paths(home: Home) -> None:
     home.away.vsctl("--if-exists", "del-br", "tor2")
     document = topology(switch())
-    document["links"].remove({"ends": ["tor1", "br-1"]})
+    document["links"].remove({"ends": ["tor1", "br-1"], "encryption": "none"})
     for spine, kind in (("spine1", "vxlan"), ("spine2", "geneve")):
         document["nodes"][spine] = {"kind": "bridge", "host": "hv1"}
-        document["links"] += [{"ends": ["br-1", spine]}, {"ends": ["tor1", spine], "kind": kind}]
+        document["links"] += [
+            {"ends": ["br-1", spine]},
+            {"ends": ["tor1", spine], "kind": kind, "encryption": "none"},
+        ]
     home.declare(document)
     assert ping("web1", "10.1.0.50", patience=30)
     assert "type=select" in home.away.ofctl("dump-groups", "tor1")

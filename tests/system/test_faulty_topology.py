@@ -205,7 +205,7 @@ nodes:
 links:
   - {ends: ["NAME1:eth0", NAME-a]}
   - {ends: ["NAME2:eth0", NAME-b]}
-  - {ends: [NAME-a, NAME-b], kind: KIND}
+  - {ends: [NAME-a, NAME-b], kind: KIND, encryption: none}
 """
 
 

@@ -122,7 +122,7 @@ def test_neighbours_on_all_hosts_follow(tmp_path: Path) -> None:
     def file(on: str) -> Path:
         interface = {"network": "lan", "ip": [f"{V4}/24", f"{V6}/64"], "mac": OLD if on == "br-1" else NEW}
         moving = {"kind": "namespace", "tenant": "red", "interfaces": {"eth0": interface}}
-        links = [("br-1", "br-2"), ("mv-1:eth0", "br-1"), ("mv-2:eth0", "br-2"), (f"mv-on-{on}:eth0", on)]
+        links = [("mv-1:eth0", "br-1"), ("mv-2:eth0", "br-2"), (f"mv-on-{on}:eth0", on)]
         whole = {
             "name": "moving",
             "tenants": {"red": {}},
@@ -133,7 +133,7 @@ def test_neighbours_on_all_hosts_follow(tmp_path: Path) -> None:
                 **{f"mv-{n}": machine(f"10.6.0.{n}/24", f"2001:db8:6::{n}/64") for n in (1, 2)},
                 f"mv-on-{on}": moving,
             },
-            "links": [{"ends": ends} for ends in links],
+            "links": [{"ends": ["br-1", "br-2"], "encryption": "none"}, *({"ends": ends} for ends in links)],
         }
         path = tmp_path / "moving.json"
         path.write_text(json.dumps(whole))

@@ -25,6 +25,7 @@ from vswitchctl.model.document.nodes import Overlay
 from vswitchctl.model.state.hosts import PeerRequest
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.topology import TopologyDocument
+from vswitchctl.topology.plain_tunnels import with_plain_tunnels_stated, without_link_encryption
 
 JSON_HEADERS: Final = {"content-type": "application/json"}
 
@@ -136,7 +137,10 @@ class PeerPlans:
     def _document_request(self) -> PeerRequest:
         # Do not send default values, because older daemons reject fields that they do not know.
         # `exclude_unset` would omit nothing, because every field of a stored topology is set.
-        content = b"" if self._body is None else self._body.model_dump_json(exclude_defaults=True).encode()
+        body = self._body
+        if isinstance(body, TopologyDocument):  # Allowance for 0.14.0: it does not know this key of a link.
+            body = body.model_copy(update={"topology": without_link_encryption(body.topology)})
+        content = b"" if body is None else body.model_dump_json(exclude_defaults=True).encode()
         headers = JSON_HEADERS if content else {}
         return replace(self._question, method="POST", headers=headers, content=content, tenant="")
 
@@ -168,17 +172,15 @@ def _collect(replies: Mapping[str, Future[Reply]]) -> dict[str, PeerPlan]:
 
 def _with_stated_encryption(document: TopologyDocument) -> TopologyDocument:
     # Allowance for 0.14.0: its daemon leaves 'encryption: none' out of the documents that it sends.
-    topology = document.topology
+    topology = with_plain_tunnels_stated(document.topology)
     stated = {
         name: overlay.model_copy(update={"encryption": "none"})
         for name, overlay in nodes_of_type(topology, Overlay).items()
         if overlay.encryption is None
     }
-    if not stated:
-        return document
-    return document.model_copy(
-        update={"topology": topology.model_copy(update={"nodes": topology.nodes | stated})}
-    )
+    if stated:
+        topology = topology.model_copy(update={"nodes": topology.nodes | stated})
+    return document.model_copy(update={"topology": topology})
 
 
 async def _read_plan_body(

@@ -14,6 +14,7 @@ LEFT_OUT = {
     "It does not affect the network.": "*.description Network.range Network.reserved *.standalone",
     "It needs several hosts or a remote switch, which the soak test and tests/multihost have.": """
         Topology.hosts Host.* *.host Overlay.* Lan.* LinuxBridge.lan Link.port Network.vni Network.local_mtu
+        Link.encryption
         *.movable
         Bridge.ovsdb Bridge.openflow Bridge.address Bridge.unprotected""",
     "It needs a VM. The test of the assertions' verdicts covers VMs that may join.": """

@@ -25,7 +25,7 @@ def topology(underlay: str, encapsulation: str, spine: bool = False) -> dict[str
         if not spine:
             links.append({"ends": [f"br-{number}", "fabric"]})
         elif number > 1:
-            links.append({"ends": ["br-1", f"br-{number}"], "kind": encapsulation})
+            links.append({"ends": ["br-1", f"br-{number}"], "kind": encapsulation, "encryption": "none"})
     return {
         "name": "net",
         "hosts": {

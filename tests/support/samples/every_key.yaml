@@ -284,7 +284,7 @@ nodes:
   one: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: lan}}}
   two: {kind: namespace, bridge: br-hv1, interfaces: {eth0: {network: lan}}}
 links:
-  - {ends: [remote, br-hv1], kind: vxlan, port: 4790}
+  - {ends: [remote, br-hv1], kind: vxlan, port: 4790, encryption: none}
 ---
 # An adopted network exists on one host.
 name: adopted

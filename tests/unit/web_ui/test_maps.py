@@ -105,7 +105,10 @@ def tangle() -> dict[str, Any]:
         "networks": networks,
         "routers": {"edge": {"tenant": "shop", "networks": list(networks)}},
         "nodes": {f"br{number}": {"kind": "bridge", "host": host} for number, host in enumerate(places)},
-        "links": [{"ends": [f"br{a}", f"br{b}"]} for a, b in pairs],
+        "links": [
+            {"ends": [f"br{a}", f"br{b}"], **({} if places[a] == places[b] else {"encryption": "none"})}
+            for a, b in pairs
+        ],
     }
 
 

@@ -1,12 +1,16 @@
 """Validate the encryption of a topology's tunnels."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from vswitchctl.model.document.nodes import Overlay
-from vswitchctl.model.document.placement import is_switch, placement, tunnel_ends
+from vswitchctl.model.document.placement import is_switch, links_between_nodes, placement, tunnel_ends
 from vswitchctl.topology.checks.feature_hooks import CheckHooks
 from vswitchctl.topology.checks.subject import Issue, Subject
+from vswitchctl.topology.plain_tunnels import direct_tunnels
 from vswitchctl.topology.queries.encryption import WIREGUARD_PORT, encrypted_overlays, inner_address
+
+_NO_TUNNEL: Final = ("this key is only for a link between bridges of two hosts", "remove the key")
 
 
 def check_encryption_is_stated(subject: Subject) -> Iterator[Issue]:
@@ -23,6 +27,25 @@ def check_encryption_is_stated(subject: Subject) -> Iterator[Issue]:
             )
         message = f"overlay '{name}' does not say whether its tunnels are encrypted"
         yield Issue(("nodes", name), message, remedy)
+
+
+def check_links_state_encryption(subject: Subject) -> Iterator[Issue]:
+    topology = subject.topology
+    for number, link in links_between_nodes(topology).items():
+        is_tunnel = number in direct_tunnels(topology)
+        # Beside an encrypted overlay, `check_all_tunnels_are_encrypted` refuses the link with either value.
+        if is_tunnel and link.encryption is None and not encrypted_overlays(topology):
+            first, second = link.ends
+            yield Issue(
+                ("links", number),
+                f"the link between '{first}' and '{second}' is a tunnel, but does not say that it is not "
+                "encrypted",
+                "link both bridges to an overlay with 'encryption: wireguard' instead. If only trusted "
+                "systems can reach the network between the hosts, write the link under 'links' with "
+                f"'encryption: none', as in {{ends: [{first}, {second}], encryption: none}}",
+            )
+        elif link.encryption and not is_tunnel and not subject.broken:
+            yield Issue(("links", number, "encryption"), *_NO_TUNNEL)
 
 
 def check_all_tunnels_are_encrypted(subject: Subject) -> Iterator[Issue]:
@@ -73,5 +96,6 @@ def check_tunnel_endpoints(subject: Subject) -> Iterator[Issue]:
 
 
 HOOKS = CheckHooks(
-    layout=(check_all_tunnels_are_encrypted, check_tunnel_endpoints), tightened=(check_encryption_is_stated,)
+    layout=(check_all_tunnels_are_encrypted, check_tunnel_endpoints),
+    tightened=(check_encryption_is_stated, check_links_state_encryption),
 )

@@ -41,6 +41,7 @@ def encode_extra_keys(table: Table, entity: BaseModel) -> str:
     if not keys:
         return ""
     values = entity.model_dump(mode="json", include=keys, exclude_defaults=True)
+    values = {name: value for name, value in values.items() if (name, value) not in table.implied.items()}
     # Leave out a nested model that has nothing to store here.
     values = {name: value for name, value in values.items() if value or keys[name] is True}
     return json.dumps(values, ensure_ascii=False, separators=(",", ":")) if values else ""

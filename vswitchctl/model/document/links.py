@@ -49,6 +49,16 @@ class Link(Entity):
             "Geneve."
         ),
     )
+    encryption: Annotated[Literal["none"], ANY_CASE] | None = key(
+        None,
+        since="0.15.0",
+        since_if=lambda _: False,  # The key is never stored, because each such tunnel has it.
+        exclude_if=lambda value: value is None,
+        description=(
+            "A link between bridges of two hosts is a tunnel that cannot be encrypted, and must say so with "
+            "'none'. To encrypt the traffic, link the bridges to an overlay instead."
+        ),
+    )
     cost: Annotated[int, Quantity("a link cost")] = key(
         1,
         ge=1,

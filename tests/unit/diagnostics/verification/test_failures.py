@@ -47,7 +47,7 @@ nodes:
   up1: {kind: uplink, bridge: br1, interface: eno1, lan: rack, trunk: {wan: 100}}
   up2: {kind: uplink, bridge: br2, interface: eno1, lan: rack, trunk: {wan: 100}}
 links:
-  - {ends: [br1, br2]}
+  - {ends: [br1, br2], encryption: none}
 """
 ONE_UPLINK = "\n".join(line for line in SITE.splitlines() if "up2" not in line)
 BONDED = ONE_UPLINK.replace("interface: eno1", "interface: [eno1, eno2]")

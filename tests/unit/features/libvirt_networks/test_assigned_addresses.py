@@ -44,7 +44,7 @@ nodes:
   desk: {kind: namespace, bridge: br1, interfaces: {eth0: {network: web, ip: 10.1.0.9/24, acls: desk}}}
   old:
     {kind: vm, domain: old, bridge: br1, interfaces: {"52:54:00:00:00:99": {network: web, ip: 10.1.0.8/24}}}
-links: [{ends: [br1, br2]}]
+links: [{ends: [br1, br2], encryption: none}]
 acls: {desk: [{direction: in, action: allow, from: 10.1.0.11}]}
 """
 WEB1 = "{web1: 10.1.0.11}"

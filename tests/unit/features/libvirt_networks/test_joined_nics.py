@@ -35,7 +35,7 @@ nodes:
   taken: {kind: namespace, tenant: shop, interfaces: {eth0: {network: web, ip: 10.1.0.9/24}}}
   far: {kind: namespace, tenant: other, interfaces: {eth0: {network: apart, mac: "52:54:00:00:00:09"}}}
 links:
-  - {ends: [br1, br2]}
+  - {ends: [br1, br2], encryption: none}
   - {ends: [first, br1]}
   - {ends: ["taken:eth0", br1]}
   - {ends: ["far:eth0", br1]}

@@ -39,7 +39,7 @@ nodes:
     movable: true
     bridge: br1
     interfaces: {eth0: {network: web, mirror: {to: "ids:eth0", cross_tenant: true}}}
-links: [{ends: [br1, br2]}]
+links: [{ends: [br1, br2], encryption: none}]
 """
 MIRROR = 'mirror: {to: "ids:eth0", cross_tenant: true}'
 NEIGHBOUR = "  spy: {kind: namespace, tenant: sec, bridge: br2, interfaces: {eth0: {network: span}}}\nlinks:"

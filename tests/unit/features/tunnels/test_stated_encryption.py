@@ -1,5 +1,7 @@
 """A file must say whether its tunnels are encrypted, and what an earlier release stored says so too."""
 
+import re
+
 import pytest
 
 from vswitchctl.model.document.spellings import STORED
@@ -7,6 +9,7 @@ from vswitchctl.model.document.topology import Topology
 from vswitchctl.topology.editing.current_text import current_text, meaning_of, read_data
 from vswitchctl.topology.formats.networkx_io import dump_yaml, plain
 from vswitchctl.topology.load import load_yaml
+from vswitchctl.topology.plain_tunnels import with_plain_tunnels_stated
 from vswitchctl.topology.queries.encryption import encrypted_overlays
 
 SILENT = """
@@ -42,3 +45,30 @@ def test_an_export_keeps_its_comments_although_the_file_would_now_be_refused() -
     assert load_yaml(stating("none") + rest, "pair.yaml").errors
     stored = meaning_of(read_data(stating("none") + rest))
     assert current_text(SILENT + rest, "pair.yaml", stored).text == stating("none") + rest
+
+
+BRIDGES = """
+name: pair
+hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}
+nodes:
+  a: {kind: bridge, host: hv1}  # The first.
+  b: {kind: bridge, host: hv2}
+"""
+LINKED = [BRIDGES + "links: [{ends: [a, b]}]\n", BRIDGES.replace("host: hv2}\n", "host: hv2, bridge: a}\n")]
+
+
+@pytest.mark.parametrize("text", LINKED, ids=["links", "short form"])
+def test_a_direct_tunnel_must_say_that_it_is_plain_and_an_old_export_does(text: str) -> None:
+    (error,) = load_yaml(text, "pair.yaml").errors
+    (link,) = re.findall(r"as in (\{.*\})", error.remedy)
+    assert not load_yaml(f"{text.partition('links')[0]}links: [{link}]", "pair.yaml").findings
+    stored = with_plain_tunnels_stated(meaning_of(read_data(text)))
+    exported = current_text(text, "pair.yaml", stored).text
+    assert "# The first." in exported
+    assert load_yaml(exported, "pair.yaml").require() == stored
+
+
+def test_a_link_within_a_host_cannot_have_the_key() -> None:
+    text = BRIDGES.replace("host: hv2", "host: hv1") + "links: [{ends: [a, b], encryption: none}]"
+    (error,) = load_yaml(text, "pair.yaml").errors
+    assert error.remedy == "remove the key"
