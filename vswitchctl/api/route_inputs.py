@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, get_args, get_origin
+from typing import Any, Final, NewType, get_args, get_origin
 
 from fastapi.dependencies.models import Dependant
 from fastapi.routing import APIRoute, RouteContext
@@ -109,7 +109,8 @@ def _is_model(annotation: Any) -> bool:
 
 
 def _field_types(model: type[BaseModel]) -> dict[str, Any]:
-    return {field.alias or name: field.annotation for name, field in model.model_fields.items()}
+    types = {field.alias or name: field.annotation for name, field in model.model_fields.items()}
+    return {name: one.__supertype__ if isinstance(one, NewType) else one for name, one in types.items()}
 
 
 def _ignored_fields(data: object, annotation: Any, place: Place) -> Iterator[Place]:
