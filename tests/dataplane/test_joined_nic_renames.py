@@ -20,7 +20,7 @@ hosts: {hv1: {address: 192.0.2.1}, hv2: {address: 192.0.2.2}}
 networks:
   web: {subnets: 10.1.0.0/24, libvirt: true, addresses: {old: 10.1.0.77}, portgroups: {default: {acls: web}}}
 nodes: {br1: {kind: bridge, host: hv1}, br2: {kind: bridge, host: hv2}}
-links: [{ends: [br1, br2]}]
+links: [{ends: [br1, br2], encryption: none}]
 acls:
   web: [{direction: in, action: deny, from: {interface: web/old}}, {direction: in, action: allow}]
 """
