@@ -89,6 +89,7 @@ BODIES = {
     "put_node": [EXAMPLES["NodeDocument"]],
     "plan_node": [WEB1, EXAMPLES["NodeDocument"]],
     "trace_packet": [EXAMPLES["TraceRequest"]],
+    "send_probe": [EXAMPLES["TraceRequest"]],
     "take_probe_step": [EXAMPLES["ProbeStep"]],
     "announce_address": [{"address": "192.0.2.9"}],
     "accept_warning": [EXAMPLES["AcceptRequest"]],
