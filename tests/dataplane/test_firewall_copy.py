@@ -128,6 +128,14 @@ def test_nat_is_found_behind_a_filter(firewall, is_masqueraded):
     assert ask_nat(4).is_masqueraded == is_masqueraded
 
 
+def test_a_drop_in_the_bridge_is_named_and_does_not_hide_the_nat(firewall):
+    firewall.load("load libvirt-nat; ebtables -t nat -A PREROUTING -p ipv4 --ip-proto tcp -j DROP")
+    run("nft", "table bridge own { chain in { type filter hook input priority 0; policy drop; }; }")
+    way = ask_nat(4)
+    assert way.is_masqueraded
+    assert [str(drop.chain) for drop in way.drops] == ["bridge nat PREROUTING", "bridge own in"]
+
+
 def test_a_route_with_several_next_hops_and_a_routing_rule_are_copied(firewall):
     firewall.load("""
         ip link add wg0 up type veth peer name wg1; ip link set wg1 up; ip address add 10.8.0.2/24 dev wg0

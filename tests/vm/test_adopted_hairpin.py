@@ -135,7 +135,8 @@ def test_the_hosts_rules_for_bridges_hold_for_adopted_vms(host, stack):
         return guest.succeeds(f"ping -c1 -W{scaled(1):.0f} {HOST}")
 
     def warns():
-        return "DNAT rules do not lead from one adopted VM in virbr0" in stack.cli("status")
+        status = stack.call("status")  # The rules between the VMs are a problem too.
+        return "DNAT rules do not lead from one adopted VM in virbr0" in status.stdout
 
     set_bridge_chain("input", f"ip saddr {OTHER} ip daddr {HOST} drop")
     host.run("nft", "add rule ip own through udp dport 7 jump { drop; }")  # nft has no JSON for this chain.

@@ -77,6 +77,16 @@ def test_a_written_file_needs_consent_for_a_rule_of_the_bridge_or_for_a_port(hos
     assert "by the bridge port 'vnet*' in chain ip filter INPUT" in refusal(stack, "apply", file)
 
 
+def test_the_vms_of_a_plain_linux_bridge_need_consent_too(host, stack, file):
+    host.run("ip", "link", "add", "br0", "up", "type", "bridge")
+    host.define("lab", Nic(MACS["lab"], "192.0.2.50/24", "bridge", "br0"))
+    until(lambda: "lab" in stack.cli("vm", "list"), "the daemon knows the VM")
+    host.run("iptables", "-I", "FORWARD", "-i", "br0", "-s", "10.7.0.5", "-j", "DROP")
+    assert "VMs of br0 in chain ip filter FORWARD" in refusal(stack, "adopt", "br0", "--output", file)
+    stack.cli("apply", str(file), "--yes", "--accept", "firewall-bypassed")
+    assert "VMs of br0 in chain ip filter FORWARD" in list_problems(stack)
+
+
 def test_a_later_rule_is_a_problem_until_it_is_accepted_and_again_when_its_chain_changes(host, stack, file):
     stack.cli("adopt", "default", "--yes", "--output", str(file))
     assert not list_problems(stack)

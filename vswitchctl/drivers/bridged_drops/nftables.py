@@ -2,13 +2,15 @@
 
 import json
 import re
+import socket
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import cache
-from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 from vswitchctl.drivers.bridged_drops.traffic import Match, Step, Traffic, match_all, match_any, negate
 from vswitchctl.drivers.firewall_chains import Chain, group_rules, list_base_chains
+from vswitchctl.drivers.through_host.routes import FAMILIES
 from vswitchctl.drivers.through_host.table import list_elements
 
 _HOOKS: Final = ("prerouting", "forward", "postrouting")
@@ -26,6 +28,7 @@ class NftablesRules:
         self.policies = {chain: policy for chain, _, policy in list_base_chains(objects, _HOOKS)}
         self._rules = group_rules(objects)
         self._list_elements = cache(list_elements)
+        self._select_addresses = cache(self._find_addresses)
         self._filled_by_packets = set(re.findall(r'"set": "(@[^"]+)"', json.dumps(objects)))
 
     def list_steps(self, chain: Chain, traffic: Traffic) -> Iterator[Step]:
@@ -66,12 +69,21 @@ class NftablesRules:
         if operator not in ("==", "!=", "in") or str(data) in self._filled_by_packets:
             words.append(match)
             return None
-        values = map(_without_timer, self._list_values(chain, "set", data))
-        judged = [(_judge_value(chain, field, value, traffic), value) for value in values]
+        values = self._list_values(chain, "set", data)
+        if _is_address(field) and isinstance(data, str) and data.startswith("@"):
+            values = self._select_addresses(chain, data, traffic._replace(state=""))
+        judged = [
+            (_judge_value(chain, field, value, traffic), value) for value in map(_without_timer, values)
+        ]
         relevant = sorted(json.dumps(value) for result, value in judged if result is not False)
         words += [field, operator, relevant]
         result = match_any(result for result, _ in judged)
         return negate(result) if operator == "!=" else result
+
+    def _find_addresses(self, chain: Chain, name: str, traffic: Traffic) -> list[Any]:
+        """Return the elements of a set that the traffic may have, because a blocklist can be huge."""
+        values = map(_without_timer, self._list_values(chain, "set", name))
+        return [value for value in values if _judge_address(value, traffic) is not False]
 
     def _list_values(self, chain: Chain, kind: Any, data: Any) -> list[Any]:
         match data:
@@ -170,14 +182,18 @@ def _judge_lookup(field: Any, value: Any, traffic: Traffic) -> Match:
 
 
 def _judge_address(value: Any, traffic: Traffic) -> Match:
-    try:
+    family = FAMILIES[traffic.subnet.version]
+
+    def read(text: object) -> int:
+        return int.from_bytes(socket.inet_pton(family, str(text)))
+
+    with suppress(OSError):  # The address is compared with another field.
         match value:
+            case str():
+                return traffic.match_span(read(value), read(value))
             case {"range": [first, last]}:
-                return traffic.match_span(int(ip_address(first)), int(ip_address(last)))
+                return traffic.match_span(read(first), read(last))
             case {"prefix": {"addr": address, "len": length}}:
-                prefix = ip_network((address, length), strict=False)
-            case _:
-                prefix = ip_network(str(value))
-    except ValueError:  # The address is compared with another field.
-        return None
-    return traffic.match_span(int(prefix[0]), int(prefix[-1]))
+                size = 1 << (traffic.subnet.max_prefixlen - length)
+                return traffic.match_span(read(address), read(address) + size - 1)
+    return None

@@ -114,7 +114,7 @@ class Copy:
             part.load()
         native = "".join(part.text for part in parts if part.program == "nft")
         self._native_tables = set(re.findall(r"(?m)^table (\S+) (\S+) \{", native))
-        self._has_link_rules = any(part.family in ("bridge", "netdev") for part in parts)
+        self._families = {part.family for part in parts}
         self._traced = Counter[tuple[Chain, int]]()
         self._last_traced = _ARRIVED, _POLICY
         self._traced_drops = set[tuple[Chain, int]]()
@@ -130,7 +130,9 @@ class Copy:
         trace = f"priority {_FIRST}; meta nftrace set 1;"
         chains += f"chain trace {{ type filter hook prerouting {trace} }};"
         script = f"table inet {_TABLE} {{ {chains} }}\n"
-        if self._has_link_rules:
+        if "bridge" in self._families:
+            script += f"table bridge {_TABLE} {{ chain in {{ type filter hook prerouting {trace} }}; }}\n"
+        if "netdev" in self._families:
             for number, name in enumerate(self._taps):
                 hook = f'hook ingress device "{self._devices[name].port or name}"'
                 script += f"table netdev {_TABLE} {{ chain in{number} {{ type filter {hook} {trace} }}; }}\n"
