@@ -96,9 +96,10 @@ HOSTS = {f"hv{number}": {"address": f"192.0.2.{number}/24"} for number in (1, 2)
 def test_a_link_without_a_veth_pair_of_its_own_is_refused(node, end, more, reason):
     document = fabric([], "") | more
     document["nodes"] = {"a": {"kind": "bridge", **({"host": "hv1"} if "hosts" in more else {})}, "x": node}
-    document["links"] = [{"ends": ["a", end]}]
+    tunnel = {"encryption": "none"} if "host" in node else {}
+    document["links"] = [{"ends": ["a", end], **tunnel}]
     assert not loaded(document).errors
-    document["links"] = [emulated("a", end, rate="1mbit")]
+    document["links"] = [emulated("a", end, rate="1mbit") | tunnel]
     (error,) = loaded(document).errors
     assert reason in error.message
 
