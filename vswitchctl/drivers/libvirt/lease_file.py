@@ -7,12 +7,14 @@ libvirt reads the file for each lease query, and deletes it with the network (se
 in libvirt 9.0 and 11.3).
 """
 
+import fcntl
 import json
 import math
+import os
 import re
 import time
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -22,6 +24,8 @@ from vswitchctl.model.state.domains import LibvirtNetwork
 from vswitchctl.model.state.joined_nics import is_ours
 
 DIRECTORY: Final = Path("/var/lib/libvirt/dnsmasq")
+
+HELPER_LOCK: Final = Path("/run/leaseshelper.pid")
 
 NEVER_EXPIRES: Final = 0
 LEASE_SECONDS: Final = 3600
@@ -58,8 +62,33 @@ def renew_leases(network: LibvirtNetwork, leases: Mapping[Lease, str]) -> None:
     They expire like the others, so nothing has to delete them when the network is given back.
     """
     file = _find_file(network)
-    if file is None:
-        return
+    if file is not None:
+        with _locked():
+            _renew(file, leases)
+
+
+@contextmanager
+def _locked() -> Iterator[None]:
+    """Take the lock with which libvirt's helper rewrites a lease file (main in src/network/leaseshelper.c).
+
+    Each holder deletes the lock's file, so a lock on a file that has lost its name counts for nothing.
+    """
+    while True:
+        with HELPER_LOCK.open("ab") as lock:
+            fcntl.lockf(lock, fcntl.LOCK_EX, 1)
+            try:
+                is_current = os.path.samestat(os.fstat(lock.fileno()), HELPER_LOCK.stat())
+            except FileNotFoundError:
+                continue
+            if is_current:
+                try:
+                    yield
+                finally:
+                    HELPER_LOCK.unlink(missing_ok=True)
+                return
+
+
+def _renew(file: Path, leases: Mapping[Lease, str]) -> None:
     former = _read_entries(file)
     now = int(time.time())
     renewed = {}
