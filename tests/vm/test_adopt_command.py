@@ -271,7 +271,7 @@ def test_a_guest_that_leaves_its_lease_is_reported_and_can_keep_its_address(host
     until(lambda: is_open(host, HOST, 7007), "the forward follows a guest that changes later")
 
 
-def test_a_stopped_network_with_a_forward_is_no_failure(host, stack):
+def test_a_stopped_network_with_a_forward_stays_in_sync(host, stack):
     start_default(host, DEFAULT)
     reaches(boot(host, "web"), GATEWAY)
     adopt(host, "default")
@@ -282,6 +282,7 @@ def test_a_stopped_network_with_a_forward_is_no_failure(host, stack):
     said = stack.call("status").stdout
     assert not re.search("nft|unprotected|neither a lease", said), said
     assert "virsh net-start default" in said
+    until(lambda: stack.call("status").returncode == 1, "a VM that runs without its gateway is a problem")
     host.virsh("net-start", "default")
     until(lambda: is_open(host, HOST, 7007), "the forward works again")
 
