@@ -18,6 +18,8 @@ from vswitchctl.cluster.backups import record as backups
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.daemon.host_name import NameKeeper
 from vswitchctl.diagnostics.telemetry.sums import Ledger, Sums, Total
+from vswitchctl.drivers.libvirt.static_hosts import Changes, StaticHost, record_file
+from vswitchctl.drivers.libvirt.static_hosts import Record as HostRecord
 from vswitchctl.drivers.netlink import link_state
 from vswitchctl.drivers.openflow.deleted_flows import DeletedFlowCounts
 from vswitchctl.drivers.processes import program_files, restart_log
@@ -62,6 +64,8 @@ LEDGER = Ledger(
     {"vnet0": (1, 2)},
     {"br": BridgeCounts(rules={2**63: (3, 2**40)})},
 )
+WIKI = StaticHost("", "wiki", "10.1.0.5", "<host name='wiki' ip='10.1.0.5'/>")
+STATIC_HOSTS = {"default": HostRecord(saved=Changes(displaced=[WIKI]))}
 PASS = SimpleNamespace(stale=False, outcomes={"shop": None})
 
 
@@ -135,6 +139,11 @@ SAMPLES = {
     ),
     "mtus": Sample(
         lambda path: DeviceMtus(path)._replace_originals(MTUS), lambda path: DeviceMtus(path)._originals, MTUS
+    ),
+    "static-hosts": Sample(
+        lambda path: record_file(path / "hosts.json").store(STATIC_HOSTS),
+        lambda path: record_file(path / "hosts.json").read(),
+        STATIC_HOSTS,
     ),
     "targets": Sample(lambda path: save_failures(path, FAILURES), load_failures, FAILURES),
     "peers": Sample(

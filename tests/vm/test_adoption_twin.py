@@ -32,11 +32,14 @@ pytestmark = pytest.mark.timeout(scaled(900))
 LEASE_SECONDS = 120
 """dnsmasq grants no shorter lease."""
 
+WIKI = "<host mac='52:54:00:aa:00:50' name='wiki' ip='192.168.122.50'/>"
 DEFAULT = f"""
 <network><name>default</name><forward mode='nat'/><domain name='lab.test' localOnly='yes'/>
 <dns forwardPlainNames='no'/>
 <ip address='{GATEWAY}' prefix='24'><dhcp><range start='192.168.122.100' end='192.168.122.254'>
-<lease expiry='{LEASE_SECONDS}' unit='seconds'/></range></dhcp></ip></network>
+<lease expiry='{LEASE_SECONDS}' unit='seconds'/></range>
+{WIKI}<host name='printer' ip='192.168.122.60'/>
+</dhcp></ip></network>
 """
 OTHER = "<network><name>other</name><ip address='192.168.77.1' prefix='24'/></network>"
 FORWARD = "  edge:\n    forwards: {port: 8080, to: 'default/web:80'}\n"
@@ -58,6 +61,7 @@ class Site:
         self.domains = {}
         self.names = ["web", "db", "new", "copy"]
         self.has_firewall = False
+        self.undo_steps = []
         install_hooks(host)
         start_default(host, DEFAULT)
         for guest in ("web", "db"):
@@ -91,8 +95,16 @@ class Site:
     def fix_address(self, guest, address):
         entry = f"<host mac='{mac_of(guest)}' ip='{address}'/>"
         command = "modify" if mac_of(guest) in self.host.virsh("net-dumpxml", "default") else "add"
-        self.host.virsh("net-update", "default", command, "ip-dhcp-host", entry, "--live", "--config")
+        self.update(command, entry)
         self.renew(guest)
+
+    def update(self, command, entry):
+        self.host.virsh("net-update", "default", command, "ip-dhcp-host", entry, "--live", "--config")
+
+    def read_definitions(self):
+        """Return the live and the saved definition, without what libvirt chooses at random."""
+        texts = (self.host.virsh("net-dumpxml", "default", *option) for option in ((), ("--inactive",)))
+        return [re.sub(r"<(uuid|mac) ?.*| connections='\d+'", "", text) for text in texts]
 
     def ask(self, name, guest=None):
         command = f"timeout {scaled(3):.0f} busybox nslookup -type=a {name}. {GATEWAY}"
@@ -129,6 +141,20 @@ def create_a_vm(site):
     site.create("new")
 
 
+def fix_addresses(site):
+    """The file takes a free address, and one of the owner's. On the twin, the owner edits libvirt instead."""
+    for guest, address in (("new", "192.168.122.50"), ("copy", "192.168.122.21")):
+        if site.is_adopted:
+            accept = ("--accept", "static-host-replaced") if guest == "new" else ()
+            site.host.stack.cli("vm", "address", "default", f"default/{guest}", address, "--yes", *accept)
+        else:
+            ours = f"<host mac='{mac_of(guest)}' ip='{address}'/>"
+            site.update("modify" if guest == "new" else "add", ours)
+            site.undo_steps.append(("modify", WIKI) if guest == "new" else ("delete", ours))
+        if guest in site.guests:
+            site.renew(guest)
+
+
 def clone_and_delete_a_vm(site):
     """A clone is the XML of its original with another name, UUID and MAC address."""
     site.stop("db")
@@ -152,6 +178,7 @@ def rename_a_vm(site):
 
 def update_the_network(site):
     site.fix_address("web", "192.168.122.30")
+    site.update("add", "<host mac='52:54:00:aa:00:70' ip='192.168.122.70'/>")
     record = "<host ip='192.0.2.77'><hostname>files</hostname></host>"
     site.host.virsh("net-update", "default", "add", "dns-host", record, "--live", "--config")
     site.names.append("files")
@@ -219,6 +246,7 @@ def reboot(site):
 
 STEPS = (
     create_a_vm,
+    fix_addresses,
     clone_and_delete_a_vm,
     rename_a_vm,
     update_the_network,
@@ -260,7 +288,14 @@ def run_steps(sites, seed):
         on_both(sites, Site.assert_our_settings_hold)
     if not sites[0].has_firewall:
         until(lambda: "All is well" in stack.call("status").stdout, "status finds no problem")
-    stack.cli("destroy", "default", "--yes")
+    said = " ".join(stack.cli("destroy", "default", "--yes").split())
+    assert "192.168.122.50 of new" in said and "192.168.122.21 of copy" in said
+    for command, entry in sites[1].undo_steps:
+        sites[1].update(command, entry)
+    adopted, twin = ([sorted(text.splitlines()) for text in site.read_definitions()] for site in sites)
+    assert adopted == twin
+    for guest in ("new", "copy"):
+        on_both(sites, lambda site, guest=guest: site.renew(guest))
     compare(sites)
 
 
@@ -300,9 +335,12 @@ def test_an_adoption_of_an_earlier_release_behaves_like_its_twin_after_the_upgra
     until(lambda: "dhcp" not in host.stack.cli("export", "default"), "the adoption is converted", scaled(30))
     exported = host.stack.cli("export", "default")
     assert "The owner's comment" in exported and "8080" in exported and "deny" in exported
-    assert not re.search("192.168.122|virbr0|mac:", exported), exported
+    assert f"web: {FIXED}" in exported and not re.search("subnets:|range:|virbr0|mac:", exported), exported
     # The old file means the same as the converted topology, apart from the rule that it lacks.
     changed = json.loads(host.stack.call("plan", str(file), "--json").stdout)["declared"]["changes"]
     assert {change["entity"].partition("/")[0] for change in changed} == {"acls"}, changed
     assert file.read_text() == written
+    assert "default.internal" in (host.stack.state_dir / "daemon.log").read_text()
+    # Release 0.13.0 has fixed the address of every VM, which the twin has not.
+    host.stack.cli("vm", "address", "default", "default/db", "auto", "--yes")
     run_steps(sites, seed=2)

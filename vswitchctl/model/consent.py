@@ -20,6 +20,7 @@ NEEDS_CONSENT: Final = frozenset(
         "lan-address-in-use",
         "lan-cut-off",
         "no-working-path",
+        "static-host-replaced",
         "vm-disconnected",
         "vm-mtu-changes",
         "vm-rejoins",

@@ -80,7 +80,12 @@ def needed_consent(before: Stored | None, after: Topology) -> set[str]:
     review = planner.review(request(after), planner.harms)
     risks = {harm.code for harm in planner.harms if harm.list_risks and any(harm.list_risks(review.change))}
     found = {warning.code for warning in review.mark(review.find_here()) if warning.consent}
-    return found | risks - {"host-route-overlaps", "lan-address-in-use", "vm-starts-unfiltered"}
+    return found | risks - {
+        "host-route-overlaps",
+        "lan-address-in-use",
+        "static-host-replaced",
+        "vm-starts-unfiltered",
+    }
 
 
 def additions(topology: Topology) -> Iterator[tuple[str, Data]]:

@@ -61,8 +61,10 @@ def convert(monkeypatch):
     return convert
 
 
-def test_an_untouched_file_becomes_the_file_of_this_release(convert):
-    assert convert(OLD).model_dump() == stored(adopt_network().text).topology.model_dump()
+def test_an_untouched_file_becomes_the_file_of_this_release_with_its_addresses(convert):
+    expected = stored(adopt_network().text).topology.model_dump()
+    expected["networks"]["default"]["addresses"] = {"db": ("192.168.122.20",)}
+    assert convert(OLD).model_dump() == expected
 
 
 @pytest.mark.parametrize(

@@ -1,10 +1,9 @@
-"""Read and change the DHCP settings of an adopted libvirt network. See libvirt's "Network XML format"."""
+"""Read the DHCP settings of an adopted libvirt network. See libvirt's "Network XML format"."""
 
 import xml.etree.ElementTree as ET
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Interface
 from typing import Any, Final, NamedTuple
 
 import libvirt
@@ -39,64 +38,28 @@ class Definition:
 
 def read_definition(network: LibvirtNetwork) -> Definition:
     """Return the settings and the leases of a running network. Raises ApplyError."""
-    with _open(network) as handle:
+    with open_network(network) as handle:
         leases = [KnownHost(row["mac"], row["hostname"] or "", row["ipaddr"]) for row in handle.DHCPLeases()]
         return parse_definition(handle.XMLDesc(0), leases)
 
 
 def parse_definition(text: str, leases: Collection[KnownHost] = ()) -> Definition:
     root = xml.read(text)
-    _, ip = next(_list_dhcp_elements(root), (0, ET.Element("ip")))
+    _, ip = next(list_dhcp_elements(root), (0, ET.Element("ip")))
     records = []
     for host in root.findall("dns/host"):
         records += [KnownHost("", node.text or "", host.get("ip", "")) for node in host.findall("hostname")]
     return Definition(
         ranges=tuple(f"{node.get('start')}-{node.get('end')}" for node in ip.findall("dhcp/range")),
-        hosts=tuple(map(_parse_host, ip.findall("dhcp/host"))),
+        hosts=tuple(map(parse_host, ip.findall("dhcp/host"))),
         records=tuple(records),
         leases=tuple(leases),
         dhcp_keys=dict(_dhcp_keys(root, ip)),
     )
 
 
-def add_static_hosts(network: LibvirtNetwork, hosts: Collection[KnownHost]) -> None:
-    """Make libvirt's DHCP server give each NIC its address, also after a restart. Raises ApplyError.
-
-    A static host replaces those that have its MAC address or its IP address.
-    """
-    with _open(network) as handle:
-        for host in hosts:
-            for index, ip in _list_dhcp_elements(xml.read(handle.XMLDesc(0))):
-                if IPv4Address(host.ip) in IPv4Interface(xml.parse_address(ip)).network:
-                    _add_static_host(handle, index, ip, host)
-
-
-def _add_static_host(handle: Any, index: int, ip: ET.Element, host: KnownHost) -> None:
-    present = {_parse_host(node): node for node in ip.findall("dhcp/host")}
-    if any((other.mac, other.ip) == (host.mac, host.ip) for other in present):
-        return
-    flags = libvirt.VIR_NETWORK_UPDATE_AFFECT_LIVE
-    if handle.isPersistent():
-        flags |= libvirt.VIR_NETWORK_UPDATE_AFFECT_CONFIG
-
-    def update(command: int, node: ET.Element) -> None:
-        text = ET.tostring(node, encoding="unicode")
-        handle.update(command, libvirt.VIR_NETWORK_SECTION_IP_DHCP_HOST, index, text, flags)
-
-    name = host.name
-    for other, node in present.items():
-        if other.mac == host.mac:
-            name = other.name or name
-        if other.mac == host.mac or other.ip == host.ip:
-            update(libvirt.VIR_NETWORK_UPDATE_COMMAND_DELETE, node)
-        elif other.name == name:  # libvirt refuses a second host with that name.
-            name = ""
-    attributes = {key: value for key, value in host._replace(name=name)._asdict().items() if value}
-    update(libvirt.VIR_NETWORK_UPDATE_COMMAND_ADD_LAST, ET.Element("host", attributes))
-
-
 @contextmanager
-def _open(network: LibvirtNetwork) -> Iterator[Any]:
+def open_network(network: LibvirtNetwork) -> Iterator[Any]:
     try:
         with closing(libvirt.open(network.uri)) as connection:
             yield connection.networkLookupByUUIDString(network.uuid)
@@ -104,14 +67,14 @@ def _open(network: LibvirtNetwork) -> Iterator[Any]:
         raise ApplyError(f"libvirt has refused a request for network '{network.name}': {error}") from error
 
 
-def _list_dhcp_elements(root: ET.Element) -> Iterator[tuple[int, ET.Element]]:
+def list_dhcp_elements(root: ET.Element) -> Iterator[tuple[int, ET.Element]]:
     """Yield each <ip> element with an IPv4 DHCP server, and its position among all <ip> elements."""
     for index, node in enumerate(root.findall("ip")):
         if ":" not in node.get("address", "") and node.find("dhcp") is not None:
             yield index, node
 
 
-def _parse_host(node: ET.Element) -> KnownHost:
+def parse_host(node: ET.Element) -> KnownHost:
     return KnownHost(normalise_mac(node.get("mac", "")), node.get("name", ""), node.get("ip", ""))
 
 

@@ -113,6 +113,7 @@ The API converts it whenever a file or a generation comes in, and the network's 
 also after a restore. That write is refused until all hosts can read its result.
 
 The conversion (`conversion.py`) needs the libvirt network to run, and the service stays if anything differs
-from libvirt's definition. Otherwise, the host first gives libvirt a static host for each VM, and requests
-each lease in place of the VM, because dnsmasq resolves only the names of its leases.
+from libvirt's definition. Otherwise, the host first gives libvirt a static host for each fixed address, and
+requests each VM's lease in its place, because dnsmasq resolves only the names of its leases. The key
+`addresses` stays, whereas the names under NETWORK.internal end, which the conversion says.
 """

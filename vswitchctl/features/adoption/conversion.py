@@ -4,13 +4,14 @@ Only libvirt's definition can tell what `adopt` has copied from what the user ha
 not converted, because that definition cannot be read, is valid too, and keeps its own DHCP and DNS service.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 from ipaddress import ip_network
 
 from openflow_apps.dhcp.app import DNS_PORT
 from vswitchctl.drivers.libvirt.network_definition import Definition, read_definition
 from vswitchctl.errors import ApplyError
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.acl import Rule
 from vswitchctl.model.document.dhcp import Dhcp
 from vswitchctl.model.document.interfaces import Interface, PortGroup
@@ -23,8 +24,11 @@ from vswitchctl.model.state.domains import DEFAULT_MTU, LibvirtNetwork, Observed
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.views.topology import TopologyDocument
 from vswitchctl.runtime.differences import without_keys
+from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.addresses.ranges import Span, SpanSet
+from vswitchctl.topology.document import Finding
 from vswitchctl.topology.queries.adopted import adopted_networks
+from vswitchctl.topology.queries.dhcp import domain_of
 from vswitchctl.topology.queries.dns_names import names_by_acl
 from vswitchctl.topology.queries.routing import router_of
 from vswitchctl.topology.queries.traffic_classes import spans
@@ -41,12 +45,37 @@ def list_takeovers(topology: Topology, domains: ObservedDomains) -> Iterator[tup
                 yield name, defined
 
 
-def convert_document(document: TopologyDocument, domains: ObservedDomains) -> TopologyDocument:
+def convert_document(
+    document: TopologyDocument, domains: ObservedDomains, keep_service: Container[str] = ()
+) -> TopologyDocument:
     topology: Topology = document.topology
     for name, defined in list_takeovers(topology, domains):
         with suppress(ApplyError):
-            topology = _convert(topology, name, defined, read_definition(defined))
+            keeps_service = name in keep_service or needs_own_service(
+                topology, name, read_definition(defined)
+            )
+            topology = _convert(topology, name, defined, keeps_service)
     return document if topology is document.topology else document.model_copy(update={"topology": topology})
+
+
+def find_ended_names(before: Topology, after: Topology) -> Iterator[Finding]:
+    """Warn about each DNS domain that only the topology's own service has answered."""
+    for name in adopted_networks(after):
+        network = before.networks[name]
+        if network.dhcp is not None and not network.dhcp.domain and after.networks[name].dhcp is None:
+            domain = domain_of(name, network)
+            edit = shell_command("virsh net-edit", libvirt_name(name, network))
+            yield Finding(
+                severity="warning",
+                file=before.name,
+                line=0,
+                path=f"networks.{name}.dhcp",
+                message="libvirt replaces the DHCP and DNS service of this adoption from release 0.13.0, so "
+                f"the VMs keep their short names, but have none under {domain}",
+                remedy=f"to keep those, add <domain name='{domain}' localOnly='yes'/> with '{edit}', and "
+                "restart the network. 'vswitchctl export --output FILE' gives the file its present form",
+                concern=concerning("ended-names", domain),
+            )
 
 
 def needs_own_service(topology: Topology, name: str, definition: Definition) -> bool:
@@ -86,31 +115,21 @@ def _may_stop_queries(rules: Iterable[Rule]) -> bool:
     return bool(outbound)
 
 
-def _convert(topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition) -> Topology:
+def _convert(topology: Topology, name: str, defined: LibvirtNetwork, keeps_service: bool) -> Topology:
     network = topology.networks[name]
     kept = _with_network(topology, name, network, adopted=Adopted(ip=network.host_ip))
-    if not needs_own_service(topology, name, definition):
-        for converted in _list_conversions(kept, name, defined, definition):
+    if not keeps_service:
+        for converted in _list_conversions(kept, name, defined):
             if not any(issue.severity == "error" for issue in issues(converted)):
                 return converted
     return kept
 
 
-def _list_conversions(
-    topology: Topology, name: str, defined: LibvirtNetwork, definition: Definition
-) -> Iterator[Topology]:
+def _list_conversions(topology: Topology, name: str, defined: LibvirtNetwork) -> Iterator[Topology]:
     """Yield topologies that keep more and more copies, because the user's additions may refer to those."""
     network = topology.networks[name]
     served = _with_network(topology, name, network, dhcp=None, external_dhcp=False)
-    static = {host.ip for host in definition.hosts}
-    addresses = {
-        entry: texts
-        for entry, texts in network.addresses.items()
-        if not static.issuperset(map(strip_prefix_length, texts))
-    }
-    without_static_hosts = _with_network(served, name, served.networks[name], addresses=addresses)
-    yield _without_copies(without_static_hosts, name, defined)
-    yield _without_bridge(without_static_hosts, name)
+    yield _without_copies(served, name, defined)
     yield _without_bridge(served, name)
 
 

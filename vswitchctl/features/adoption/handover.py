@@ -1,19 +1,23 @@
 """Give libvirt its DHCP and DNS service back, and convert the stored adoptions of release 0.13.0."""
 
 import logging
-import socket
 from collections.abc import Callable
 from typing import Final
 
-from vswitchctl import frames
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.changes.writer import TopologyWriter
-from vswitchctl.drivers.libvirt.network_definition import KnownHost, add_static_hosts, read_definition
+from vswitchctl.drivers.libvirt.dhcp_client import request_lease
+from vswitchctl.drivers.libvirt.network_definition import read_definition
+from vswitchctl.drivers.libvirt.static_hosts import find_clashes, update_static_hosts
 from vswitchctl.errors import VswitchctlError
-from vswitchctl.features.adoption.conversion import convert_document, list_takeovers, needs_own_service
+from vswitchctl.features.adoption.conversion import (
+    convert_document,
+    find_ended_names,
+    list_takeovers,
+    needs_own_service,
+)
+from vswitchctl.features.adoption.fixed_addresses import list_fixed_addresses
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.model.document.nodes import Vm
-from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.api_requests import ACTING
@@ -22,13 +26,12 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.workers import DatabaseWorker
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.dhcp import host_name
+from vswitchctl.topology.resolved.endpoints import endpoints_in
 
 LOG = logging.getLogger(__name__)
 
 RETRY_INTERVAL: Final = scaled(30.0)
 """The upgrade of another host need not wake the worker, so it tries again after this many seconds."""
-
-_DHCP_SERVER_PORT: Final = 67
 
 
 class TakeoverConverter(DatabaseWorker):
@@ -69,38 +72,38 @@ class TakeoverConverter(DatabaseWorker):
         name = stored.topology.name
         if any(change.topology == name for change in self._store.unconfirmed()):
             return  # The conversion must not count as its confirmation.
+        keep_service = set()
         for network, defined in list_takeovers(stored.declared, domains):
-            _hand_over_addresses(stored, network, defined, domains)
-        document = convert_document(self._read_document(name, stored.generation), domains)
+            if not _hand_over_addresses(stored, network, defined, domains):
+                keep_service.add(network)
+        document = convert_document(self._read_document(name, stored.generation), domains, keep_service)
         ACTING.set("the upgrade to 0.14.0")
         self._writer.apply(DocumentRequest(document, is_edit=True), expected_generation=stored.generation)
         LOG.info("topology '%s' has given libvirt's services back", name, extra={"topology": name})
+        for finding in find_ended_names(stored.declared, document.topology):
+            LOG.warning(
+                "topology '%s': %s; %s", name, finding.message, finding.remedy, extra={"topology": name}
+            )
 
 
 def _hand_over_addresses(
     stored: Stored, name: str, defined: LibvirtNetwork, domains: ObservedDomains
-) -> None:
-    """Teach libvirt the addresses and names of the VMs, because its DHCP server has forgotten them."""
-    network = stored.declared.networks[name]
-    server = network.host_ip
-    if server is None or network.dhcp is None:
-        return
+) -> bool:
+    """Teach libvirt the addresses and names of the VMs, because its DHCP server has forgotten them.
+
+    Return False if libvirt cannot serve the network as the topology does.
+    """
+    if stored.declared.networks[name].dhcp is None:
+        return True
     if needs_own_service(stored.declared, name, read_definition(defined)):
-        return
-    hosts = []
-    for end, nic in stored.topology.endpoints().items():
-        node, mac = split_end(end)
-        ipv4 = [address for address in nic.bare_ips if ":" not in address]
-        if nic.network == name and ipv4 and type(stored.topology.nodes[node]) is Vm:
-            hosts.append(KnownHost(mac, host_name(node), ipv4[0]))
-    add_static_hosts(defined, hosts)
-    running = {nic.mac for domain in domains.domains if domain.active for nic in domain.interfaces}
-    # dnsmasq resolves a name only during a lease, so request each one in place of its VM. The server takes
-    # such a message from the host itself, as it does from dhcp_release(1). Unlike a renewal, it also replaces
-    # a lease of another address (the case SELECTING in dnsmasq's src/rfc2131.c).
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
-        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, defined.bridge.encode())
-        for host in hosts:
-            if host.mac in running:
-                request = frames.dhcp_request(host.mac, host.ip, host.name, server)
-                sender.sendto(request, (server, _DHCP_SERVER_PORT))
+        return False
+    addresses = [fixed._replace(is_needed=True) for fixed in list_fixed_addresses(stored, name, domains)]
+    if any(clash.fixed.mac for clash in find_clashes(defined, addresses)):
+        return False
+    update_static_hosts(defined, addresses, with_names=True)
+    # dnsmasq resolves a name only during a lease, which also keeps an automatic address for its VM.
+    for endpoint in endpoints_in(stored.topology, name):
+        ipv4 = [address for address in endpoint.interface.bare_ips if ":" not in address]
+        if endpoint.is_vm and ipv4:
+            request_lease(defined, endpoint.mac, ipv4[0], host_name(endpoint.node_name))
+    return True

@@ -8,6 +8,7 @@ from vswitchctl.compiler.vm_nics import running_nics
 from vswitchctl.features.adoption.holding_hook import STARTS_UNFILTERED, note_new_hook
 from vswitchctl.features.adoption.host_rules import FIREWALL_BYPASSED, warn_of_host_rules
 from vswitchctl.features.adoption.joining import describe_bridge_need
+from vswitchctl.features.adoption.plan_addresses import STATIC_HOST_REPLACED, address_interruptions
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.model.views.interruptions import InterruptionKind, InterruptionView
 from vswitchctl.model.views.warnings import WarningView
@@ -48,6 +49,7 @@ def _warn_about_host(plan: HostPlan) -> Iterator[WarningView]:
 
 HOOKS = PlanHooks(
     plan_apply=lambda plan: ResourcePlan([], [], list(adoption_interruptions(plan))),
+    interruptions=address_interruptions,
     host_warnings=_warn_about_host,
-    harms=(STARTS_UNFILTERED, FIREWALL_BYPASSED),
+    harms=(STARTS_UNFILTERED, FIREWALL_BYPASSED, STATIC_HOST_REPLACED),
 )

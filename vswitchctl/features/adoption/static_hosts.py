@@ -1,66 +1,141 @@
 """Pass the addresses that the file fixes in an adopted libvirt network on to libvirt's DHCP server."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
 
-from vswitchctl.drivers.libvirt.network_definition import KnownHost, add_static_hosts
+from vswitchctl.drivers.lan_probe import Question, find_holders
+from vswitchctl.drivers.libvirt.dhcp_client import release_lease
+from vswitchctl.drivers.libvirt.lease_file import Lease, read_leases
+from vswitchctl.drivers.libvirt.static_hosts import (
+    Clash,
+    FixedAddress,
+    forget_network,
+    list_changed_networks,
+    update_static_hosts,
+)
 from vswitchctl.errors import ApplyError
-from vswitchctl.model.document.topology import Written
+from vswitchctl.features.adoption.fixed_addresses import Entry, list_entries, list_fixed_addresses
+from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
+from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.identifiers import strip_prefix_length
-from vswitchctl.model.state.domains import LibvirtNetwork
-from vswitchctl.model.state.intent import Stored
-from vswitchctl.model.state.joined_nics import JoinedNic
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.state.resources import Owner
-from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
-from vswitchctl.topology.queries.assigned_addresses import assigned_to_nics
+from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
+from vswitchctl.reconcile.passes import Pass, PassChanges
+from vswitchctl.shell_words import shell_command
+from vswitchctl.topology.queries.adopted import adopted_networks
 
-_Hosts = frozenset[KnownHost]
+_CHECK: Final = "fixed addresses"
 
 
-class StaticHosts(HostSetting[LibvirtNetwork, _Hosts]):
-    """Adds a static host for each address. It outlasts its line in the file, so that the VM keeps it."""
+class _Fixed(NamedTuple):
+    addresses: tuple[FixedAddress, ...] = ()
+    entries: frozenset[Entry] = frozenset()
+
+
+class StaticHosts(HostSetting[str, _Fixed]):
+    """Keeps a static host for each address. The keys are the names of the networks in libvirt.
+
+    Consent is never stored. An entry therefore displaces a static host of the owner only when this process
+    first sees it appear, because its change has just been checked. Any later clash is a warning.
+    """
 
     name = "the static hosts in libvirt"
+    awaits_removal = True
+    check_interval = 60.0
 
-    def desired(self, inputs: SettingInputs) -> dict[LibvirtNetwork, Wanted[_Hosts]]:
+    def __init__(self) -> None:
+        self._known_entries: frozenset[Entry] | None = None
+
+    def desired(self, inputs: SettingInputs) -> dict[str, Wanted[_Fixed]]:
         wanted = {}
-        for name, stored in inputs.intent.items():
-            for facts in stored.adopted:
-                network = inputs.domains.network(facts.libvirt) if facts.bridge else None
-                hosts = frozenset(_list_hosts(stored, facts.network))
-                if network is not None and hosts:
-                    wanted[network] = Wanted(hosts, Owner(name, Section.NETWORKS.id(facts.network)))
+        for topology, stored in inputs.intent.items():
+            for name in adopted_networks(stored.declared):
+                network = stored.declared.networks[name]
+                if network.libvirt and (addresses := list_fixed_addresses(stored, name, inputs.domains)):
+                    entries = frozenset(one for one in list_entries(stored.declared) if one.network == name)
+                    owner = Owner(topology, Section.NETWORKS.id(name))
+                    wanted[libvirt_name(name, network)] = Wanted(_Fixed(addresses, entries), owner)
         return wanted
 
-    def apply(
-        self, difference: Mapping[LibvirtNetwork, _Hosts | None], inputs: SettingInputs
-    ) -> dict[LibvirtNetwork, Problem]:
+    def apply(self, difference: Mapping[str, _Fixed | None], inputs: SettingInputs) -> dict[str, Problem]:
+        wanted = {name: fixed for name, fixed in difference.items() if fixed}
+        entries = frozenset[Entry]().union(*(fixed.entries for fixed in wanted.values()))
+        new_entries = frozenset[Entry]() if self._known_entries is None else entries - self._known_entries
+        self._known_entries = entries
         problems = {}
-        for network, hosts in difference.items():
+        for name in wanted.keys() | list_changed_networks():
+            network = inputs.domains.network(name)
+            addresses = wanted.get(name, _Fixed()).addresses
+            may_displace = {entry.ip for entry in new_entries if entry.libvirt == name}
+            if network is None and name not in wanted and not inputs.domains.silent:
+                forget_network(name)
+            if network is None or network.uri in inputs.domains.silent:
+                continue
             try:
-                add_static_hosts(network, sorted(hosts or ()))
-            except ApplyError as error:
-                problems[network] = Problem("failed", error.message)
+                problem = _update(network, addresses, may_displace, inputs.domains)
+            except (ApplyError, OSError) as error:
+                problem = Problem("failed", str(error))
+            if problem:
+                problems[name] = problem
         return problems
 
-
-def _list_hosts(stored: Stored, name: str) -> Iterator[KnownHost]:
-    network = stored.declared.networks.get(name)
-    if network is None or not network.has_libvirt_leases:
-        return
-    nics = [nic for nic in stored.joined_nics if nic.network == name]
-    for (_, mac), addresses in assigned_to_nics(stored.declared, nics).items():
-        yield from (KnownHost(mac, "", address) for address in addresses if ":" not in address)
-    yield from _list_declared_leases(stored.declared, name, nics)
+    def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
+        return have_networks_changed(before.domains, after.domains)
 
 
-def _list_declared_leases(declared: Written, network: str, nics: Iterable[JoinedNic]) -> Iterator[KnownHost]:
-    """Yield each lease that is also its NIC's `ip`. Rules name that address, so no other VM may lease it."""
-    leases = {(nic.mac, strip_prefix_length(text)) for nic in nics for text in nic.ip.split()}
-    for end, interface in declared.endpoints().items():
-        if interface.network != network:
-            continue
-        mac = declared.endpoint_mac(end)
-        for address in interface.bare_ips:
-            if ":" not in address and (mac, address) in leases:
-                yield KnownHost(mac, "", address)
+def _update(
+    network: LibvirtNetwork,
+    addresses: Collection[FixedAddress],
+    may_displace: Collection[str],
+    domains: ObservedDomains,
+) -> Problem | None:
+    clashes = update_static_hosts(network, addresses, may_displace=may_displace)
+    blocked = {clash.fixed for clash in clashes}
+    served = [fixed for fixed in addresses if fixed.is_needed and fixed not in blocked]
+    used = _release_orphaned_leases(network, served, domains) if network.owns_bridge else []
+    # An entry of the owner keeps the address of an absent VM as well as one of ours would.
+    clashes = [clash for clash in clashes if clash.fixed.mac]
+    if clashes:
+        return _describe_clash(network, clashes)
+    if used:
+        mac, address = used[0]
+        reason = f"a VM cannot get its fixed address {address}, because libvirt has leased that to {mac}"
+        remedy = "shut that machine down, or let it renew its lease"
+        return warning(_CHECK, reason, remedy, concerning("lease", address, mac))
+    return None
+
+
+def _describe_clash(network: LibvirtNetwork, clashes: list[Clash]) -> Problem:
+    fixed, host, _ = clashes[0]
+    scopes = sorted({clash.scope for clash in clashes if clash.host == host})
+    element = f"<host ip='{host.ip}'/>"
+    command = shell_command("virsh net-update", network.name, "delete", "ip-dhcp-host", element)
+    return warning(
+        _CHECK,
+        f"VM '{fixed.name}' does not get its fixed address {fixed.ip}, because libvirt network "
+        f"'{network.name}' has the static host {host}, which vswitchctl has not written",
+        f"change the address in the file, or delete that static host with: {command} {' '.join(scopes)}",
+        concerning("static-host", fixed.ip, host),
+    )
+
+
+def _release_orphaned_leases(
+    network: LibvirtNetwork, addresses: Collection[FixedAddress], domains: ObservedDomains
+) -> list[Lease]:
+    """Free the fixed addresses that are leased to a machine that is gone, and return the other such leases.
+
+    dnsmasq ignores a static host while another client has a lease of its address (dhcp_reply in rfc2131.c).
+    """
+    macs = {fixed.ip: fixed.mac for fixed in addresses if fixed.mac}
+    leases = read_leases(network) if macs else []
+    rivals = [lease for lease in leases if macs.get(lease.address, lease.mac) != lease.mac]
+    running = {nic.mac for domain in domains.domains if domain.active for nic in domain.interfaces}
+    questions = {lease: Question((network.bridge,), 0, lease.address) for lease in rivals}
+    holders = find_holders(questions.values(), ignored_macs=()) if questions else {}
+    used = [lease for lease in rivals if lease.mac in running or holders.get(questions[lease]) == lease.mac]
+    for lease in rivals:
+        if lease not in used:
+            release_lease(network, lease.mac, lease.address)
+    return used

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from vswitchctl.drivers.libvirt import LibvirtDriver
 from vswitchctl.drivers.libvirt.lease_file import write_leases
+from vswitchctl.drivers.libvirt.static_hosts import undo_static_hosts
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.features.libvirt_networks.network_state import (
     find_obsolete_networks,
@@ -135,8 +136,13 @@ class NetworkDefinitions(HostSetting[str, ManagedLibvirtNetwork | None]):
 
 
 def remove_own_networks(driver: LibvirtDriver) -> None:
-    """Delete the networks of all topologies from libvirt, except the networks that VMs still use."""
+    """Delete the networks of all topologies from libvirt, except the networks that VMs still use.
+
+    The adopted networks lose the static hosts that vswitchctl has written.
+    """
     driver.refresh()
+    for failure in undo_static_hosts(driver.read()):
+        LOG.warning("cannot delete %s", failure)
     for network, users in find_obsolete_networks(wanted=(), domains=driver.read()):
         try:
             write_leases(network, ())
