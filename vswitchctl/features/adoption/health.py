@@ -8,13 +8,14 @@ from vswitchctl.diagnostics.health.feature_hooks import FeatureHealth, HealthHoo
 from vswitchctl.features.adoption.host_rules import observe_host_rules
 from vswitchctl.features.adoption.later_vms import judge_later_vms
 from vswitchctl.features.adoption.lost_nat import observe_nat, warn_of_unknown_nat
+from vswitchctl.features.adoption.stopped_networks import check_stopped, observe_stopped
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.views.health import Health
-from vswitchctl.shell_words import shell_command, shell_word
+from vswitchctl.shell_words import shell_word
 from vswitchctl.topology.queries.adopted import find_external_bridge
 from vswitchctl.topology.queries.nat import inner_address
 from vswitchctl.topology.queries.vm_references import named_ends
@@ -41,14 +42,6 @@ def check_adopted(snapshot: HealthSnapshot) -> Iterator[Fault]:
                     reason=f"no VM joins network {facts.network}, because libvirt has no network "
                     f"'{libvirt_name(facts.network, network)}'",
                     remedy="create it in libvirt, or correct the network's key 'libvirt'",
-                    entity=Section.NETWORKS.id(facts.network),
-                    concern=concerning("network", facts.network),
-                )
-            elif facts.libvirt and not facts.bridge:
-                yield warning(
-                    check="adopted network",
-                    reason=f"network {facts.network} has no gateway, DHCP or DNS while libvirt's is stopped",
-                    remedy=f"run: {shell_command('virsh net-start', facts.libvirt)}",
                     entity=Section.NETWORKS.id(facts.network),
                     concern=concerning("network", facts.network),
                 )
@@ -88,8 +81,10 @@ def _create(sources: HealthSources) -> FeatureHealth:
             Check(observe_nat, ("libvirt",)),
             Check(partial(observe_host_rules, sources), ("libvirt",)),
             check_on_request(warn_of_unknown_nat),
+            Check(partial(observe_stopped, sources), ("libvirt",)),
             Check(partial(observe_later_vms, sources), ("vm-interface",)),
             check_on_request(check_adopted),
+            check_on_request(partial(check_stopped, sources)),
         )
     )
 
