@@ -1,11 +1,13 @@
 """Build the plan for one host or remote switch by comparing its desired state with its observed state."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 from vswitchctl.changes.vm_protection import lost_limit_warnings
 from vswitchctl.diagnostics.inventory.views import change_view, flow_changes, meter_changes
 from vswitchctl.drivers.netlink.displaced_routes import find_displaced_routes
 from vswitchctl.drivers.netns import find_processes
+from vswitchctl.errors import UserError
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.flow import FlowKey, FlowValue
@@ -19,6 +21,9 @@ from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.reconcile.diff import Delta, diff
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.topology.similar_names import list_some
+
+MAX_LISTED_FLOWS: Final = 100_000
+"""A listed flow takes some kilobytes of memory, and ACLs may need a million flows."""
 
 
 def host_port_warnings(changes: Iterable[Change], netlink: ObservedNetlink) -> Iterator[WarningView]:
@@ -127,6 +132,15 @@ def _count_flows(bridge: str, delta: Delta[FlowKey, FlowValue]) -> FlowCount:
     return FlowCount(bridge=bridge, add=len(delta.add), change=len(delta.change), remove=len(delta.remove))
 
 
+def _refuse_long_listing(counts: Iterable[FlowCount]) -> None:
+    total = sum(count.add + count.change + count.remove for count in counts)
+    if total > MAX_LISTED_FLOWS:
+        raise UserError(
+            f"the plan would list {total:,} or more flows of one host, but the limit is {MAX_LISTED_FLOWS:,}",
+            "leave out --flows, and the plan counts them instead",
+        )
+
+
 def build_host_plan(
     loop: LoopHandle,
     stored: Stored,
@@ -184,6 +198,7 @@ def build_host_plan(
         if flow_delta:
             flow_counts.append(_count_flows(bridge, flow_delta))
         if flows:
+            _refuse_long_listing(flow_counts)
             views.extend(flow_changes(bridge, flow_delta, desired, stored))
     return PlanView(
         topology=name,
