@@ -195,10 +195,11 @@ def _show_if_found(ctx: typer.Context, site: Site, word: str, json: bool) -> boo
     if matches:
         print_matches(site, word, matches, json)
         return True
-    if is_file(word) or (may_be_file(word) and "." in word):
+    # An address with its prefix length looks like a path.
+    interfaces = () if is_file(word) else match_interfaces(site.client, word, site.topology)
+    if is_file(word) or (may_be_file(word) and "." in word and not interfaces):
         print_topology(site, topology_name(site.client, word), json)
         return True
-    interfaces = match_interfaces(site.client, word, site.topology)
     matches = _search_all(site, f"{interfaces[0].topology}/{interfaces[0].node}") if interfaces else []
     if matches:
         print_matches(site, word, matches, json)
