@@ -315,7 +315,7 @@ def test_always_needs_a_link_from_each_host_that_a_vm_can_join():
     """
     (error,) = errors_in(text)
     assert "a VM in port group web/default cannot reach dns:eth0" in error and "no link" in error
-    assert errors_in(text + "links: {ends: [br-a, br-b]}") == []
+    assert errors_in(text + "links: {ends: [br-a, br-b], encryption: none}") == []
 
 
 def test_an_interface_that_may_bypass_the_switch_leaves_the_assertion_undecided():
