@@ -29,6 +29,9 @@ done
 """
 """The hypervisor has its own /etc, and its processes end with it."""
 
+_STOP_POLLING = "for pid in $(pidof init); do [ $pid = 1 ] || kill $pid; done"
+"""A guest looks for new NICs every second, which costs an emulated processor much of its time."""
+
 
 class Site:
     """The design on one hypervisor. It starts with the open file, and `add_rules` applies the other."""
@@ -65,6 +68,7 @@ class Site:
             guest = self.guests[vm.name]
             guest.wait_for(" is ready")
             until(lambda guest=guest, vm=vm: address_of(guest) == vm.address, f"{vm.name} has its lease")
+            guest.run(_STOP_POLLING)
 
     def _apply(self, text: str) -> None:
         self.file.write_text(text)
