@@ -141,6 +141,17 @@ def test_an_upgrade_from_the_previous_release_loses_no_connection_through_nat(
                 assert lab.active_hosts() == ["hv3"]
 
 
+DIRECT_TUNNEL = """
+name: direct
+hosts: {hv1: {address: 192.0.2.1/24, underlay: eth1}, hv3: {address: 192.0.2.3/24, underlay: eth1}}
+networks: {side: {subnets: 10.9.0.0/24}}
+nodes:
+  side1: {kind: bridge, host: hv1}
+  side3: {kind: bridge, host: hv3}
+  near: {kind: namespace, bridge: side1, interfaces: {eth0: {network: side, ip: 10.9.0.1/24}}}
+  far: {kind: namespace, bridge: side3, interfaces: {eth0: {network: side, ip: 10.9.0.3/24}}}
+links: [{ends: [side1, side3], kind: geneve}]
+"""
 NAMES = (
     ("hv1", "safe1", "10.1.0.2", "safe3.vault.internal"),
     ("hv3", "safe3", "10.1.0.2", "safe1.vault.internal"),
@@ -199,6 +210,7 @@ def hold_connections(lab: GuestLab, cleanup: ExitStack) -> Callable[[], None]:
         (client, "hv3", "mail", "10.3.0.13"),
         (Path(namespace(lab, "hv1")), "hv3", "mail", "10.3.0.13"),
         (Path(namespace(lab, "hv1", "safe1")), "hv3", "safe3", "10.1.0.13"),
+        (Path(namespace(lab, "hv1", "near")), "hv3", "far", "10.9.0.3"),
         (site.namespace("pc"), "hv3", "desk", "10.4.0.13"),
     ):
         with listen(Path(namespace(lab, host, node)), address, 7) as listener:
@@ -242,6 +254,9 @@ def test_a_site_with_the_hazards_of_0_14_loses_no_connection_and_no_name(
         for host in HOSTS:
             lab.run(host, "mount", "--bind", str(tmp_path / "resolv.conf"), "/etc/resolv.conf")
         lab.run("hv1", "ip", "route", "add", "10.3.0.0/16", "dev", "lo")
+        direct = tmp_path / "direct.yaml"
+        direct.write_text(DIRECT_TUNNEL)
+        lab.run("hv3", *former, "apply", str(direct), "--yes")
         assert_connected = hold_connections(lab, cleanup)
         with losing_no_name(lab):
             for number, host in enumerate(HOSTS):
@@ -251,6 +266,11 @@ def test_a_site_with_the_hazards_of_0_14_loses_no_connection_and_no_name(
                 rule = ("acl", "add", "hazards", "echo", "--from", "any", "--yes", "--tcp")
                 lab.run("hv1", "vswitchctl", *rule, f"900{number}")
                 settle()
+                if host == "hv1":
+                    direct.write_text(lab.run("hv1", "vswitchctl", "export", "direct"))
+                    assert "encryption: none" in direct.read_text()
+                    direct.write_text(direct.read_text().replace("geneve", "geneve, cost: 2"))
+                    assert "Warning" not in lab.run("hv1", "vswitchctl", "apply", str(direct), "--yes")
                 if host != "hv3":
                     lab.run("hv3", *former, "apply", str(file), "--yes", "--overwrite")
                     settle()
