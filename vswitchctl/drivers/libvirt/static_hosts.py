@@ -1,8 +1,8 @@
 """Keep the static hosts of an adopted libvirt network, and record which of them vswitchctl has written.
 
 libvirt's <host> element has no room for a mark, so a file beside libvirt's own state lists our entries, and
-those of the owner that they have displaced. It is written before libvirt is changed, and whatever libvirt
-then lacks is dropped from it, so a crash loses nothing. An entry that the file does not list is the owner's.
+the owner's entries that they have displaced. It is written before libvirt is changed, and corrected from
+libvirt's state, so a crash loses nothing. An entry that the file does not list is the owner's.
 
 A network has a live and a saved definition, which may differ. Each is read and changed by itself.
 """
@@ -78,7 +78,7 @@ class Clash(NamedTuple):
 
 @dataclass
 class Changes:
-    """What vswitchctl has done to one definition."""
+    """The static hosts that vswitchctl has written and displaced in one definition."""
 
     written: list[StaticHost] = field(default_factory=list)
     displaced: list[StaticHost] = field(default_factory=list)
@@ -97,7 +97,7 @@ class Record:
 
 
 def record_file(path: Path = RECORD_FILE) -> SavedModel[dict[str, Record]]:
-    return SavedModel(path, dict[str, Record], "the static hosts in libvirt count as those of its owner")
+    return SavedModel(path, dict[str, Record], "the static hosts in libvirt count as its owner's")
 
 
 def list_changed_networks() -> list[str]:
@@ -223,7 +223,7 @@ class _Definition:
         return self._subnet is not None and IPv4Address(ip) in self._subnet
 
     def select(self, addresses: Iterable[FixedAddress]) -> Iterator[FixedAddress]:
-        """Yield the needed addresses, one for each NIC, and those of the existing VMs first."""
+        """Yield the needed addresses, one for each NIC, beginning with the VMs that exist."""
         macs = set[str]()
         for fixed in sorted(addresses, key=lambda fixed: not fixed.mac):
             if fixed.is_needed and self._serves(fixed.ip) and fixed.mac not in macs:
