@@ -340,7 +340,7 @@ def test_an_adoption_of_an_earlier_release_behaves_like_its_twin_after_the_upgra
     changed = json.loads(host.stack.call("plan", str(file), "--json").stdout)["declared"]["changes"]
     assert {change["entity"].partition("/")[0] for change in changed} == {"acls"}, changed
     assert file.read_text() == written
-    assert "default.internal" in (host.stack.state_dir / "daemon.log").read_text()
+    assert "default.internal" not in host.stack.log(), "libvirt keeps answering under its own domain"
     # Release 0.13.0 has fixed the address of every VM, which the twin has not.
     host.stack.cli("vm", "address", "default", "default/db", "auto", "--yes")
     run_steps(sites, seed=2)
