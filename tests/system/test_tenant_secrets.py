@@ -61,6 +61,7 @@ def list_values(site: TenantSite, tenant: str) -> dict[str, list[Any]]:
         "network": names["networks"],
         "acl": names["acls"],
         "interface": ends,
+        "endpoint": [*names["nodes"], *ends, *owned.macs, *owned.addresses],
         "port": [*ends, 80],
         "entity": entities,
         "mac": owned.macs,
@@ -133,6 +134,34 @@ def generate_traces(site: TenantSite, tenant: str, random: Random) -> Iterator[R
         yield "/api/v1/trace", {}, {"source": source, "to": to, **packet}
 
 
+def find_lookup_leaks(http: httpx.Client, site: TenantSite, tenant: str) -> Iterator[str]:
+    """Look up the other tenants' endpoints by each kind of name, and by a name that is nearly theirs."""
+    secrets = site.secrets_from(tenant)
+    own_node = site.owned[tenant].names["nodes"][0]
+    for other in (name for name in TENANTS if name != tenant):
+        node = site.owned[other].names["nodes"][0]
+        for text in (
+            node,
+            f"{node}x",
+            f"{NAME}/{node}:eth0",
+            site.address_of[node],
+            site.owned[other].macs[0],
+        ):
+            requests: list[Request] = [
+                ("/interfaces", {"endpoint": text}, None),
+                ("/connections", {"interface": text}, None),
+                ("/flows", {"port": text}, None),
+                ("/map:ends", {"source": text, "to": own_node}, None),
+                ("/trace", {}, {"source": text, "to": own_node}),
+            ]
+            for request in requests:
+                path, query, body = request
+                reply = http.request("POST" if body else "GET", path, params=query, json=body)
+                yield from find_leaks(reply, request, secrets)
+                if path != "/map:ends" and reply.status_code != 404:
+                    yield f"{request} finds something: {reply.text[:200]}"
+
+
 def find_leaks(reply: httpx.Response, request: Request, secrets: set[str]) -> Iterator[str]:
     sent = json.dumps(request)
     echoes = find_words(sent)
@@ -177,6 +206,7 @@ def test_no_route_shows_a_tenant_what_belongs_to_another(fresh_stack: Stack, tmp
             for hidden in sorted(filter(address_of, secrets - peers)):
                 if http.get("/connections", params={"address": hidden}).raise_for_status().json():
                     problems.append(f"{tenant} can guess {hidden} with the filter of the connections")
+            problems += [f"{tenant}: {leak}" for leak in find_lookup_leaks(http, site, tenant)]
             for call in calls:
                 if call.path == "/api/v1/trace":
                     requests = generate_traces(site, tenant, random)
