@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from fastapi import Depends, Query
+from fastapi import Depends, Query, Request
 
 from vswitchctl.api.dependencies import HostDep, TenantDep
 from vswitchctl.api.fan_out import EverywhereDep, Peers, peers_of
@@ -163,23 +163,28 @@ def nodes(host: HostDep, everywhere: EverywhereDep) -> tuple[NodeView, ...]:
     return host.inventory.nodes(everywhere=everywhere)
 
 
+async def _read_topology_filter(request: Request) -> str | None:
+    """Read the filter without declaring it, because `api/pagination.py` would then no longer apply it."""
+    return request.query_params.get("topology")
+
+
 @router.get("/interfaces", tags=["nodes"])
 @access(tenants=True)
 def interfaces(
     host: HostDep,
     everywhere: EverywhereDep,
+    within: Annotated[str | None, Depends(_read_topology_filter)],
     endpoint: Annotated[
         str | None,
         Query(
             description="Return only the interfaces with this name, IP address, MAC address or TAP device."
         ),
     ] = None,
-    topology: Annotated[str | None, Query()] = None,
 ) -> tuple[InterfaceView, ...]:
     """List the interfaces of namespaces and VMs, with their addresses and their policy."""
     if endpoint is None:
         return host.inventory.interfaces(everywhere=everywhere)
-    names = {match.full_name for match in host.inventory.find_endpoints(host.name_tap(endpoint), topology)}
+    names = {match.full_name for match in host.inventory.find_endpoints(host.name_tap(endpoint), within)}
     views = host.inventory.interfaces(everywhere=everywhere)
     return tuple(view for view in views if f"{view.topology}/{view.name}" in names)
 
