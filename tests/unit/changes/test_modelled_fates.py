@@ -139,3 +139,50 @@ def test_beyond_the_limit_only_the_connections_that_a_change_concerns_are_in_dou
     fates = judge(with_db(ALLOWED), SITE, bystanders + concerned)
     assert fates == [""] * len(ports) + ["cut"] * MAX_QUESTIONS + ["doubtful"] * 10
     assert len(built) == 2, "all questions share the two models"
+
+
+MAC = "mac: '02:00:00:00:00:01'"
+BEHIND = opened("10.1.0.11", "10.1.0.100", "db:eth0")
+OWN = opened("10.1.0.11", "10.1.0.12", "db:eth0")
+NEWCOMER = "  new: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: ADDRESS/24}}}\n"
+
+
+def with_newcomer(text, address="10.1.0.100"):
+    return text.replace("nodes:\n", "nodes:\n" + NEWCOMER.replace("ADDRESS", address))
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "fates"),
+    [
+        ("{ip: 10.1.0.100}", "{ip: 10.1.0.100, MAC}", ["doubtful", ""]),
+        ("{ip: 10.1.0.100, MAC}", "{ip: 10.1.0.100}, {ip: 10.1.0.101, MAC}", ["doubtful", ""]),
+        ("{ip: 10.1.0.100}, {MAC}", "{ip: 10.1.0.100}", ["", "doubtful"]),
+        ("{ip: 10.1.0.100}", "{ip: 10.1.0.100}, {ip: 10.1.0.100, MAC}", ["", ""]),
+        ("{ip: 10.1.0.100}, {ip: 10.1.0.101, MAC}", "{ip: 10.1.0.100}", ["", ""]),
+    ],
+)
+def test_an_address_that_stays_can_lose_its_mac_address(old, new, fates):
+    before, after = (with_db(f"allowed: [{pairs.replace('MAC', MAC)}]") for pairs in (old, new))
+    assert judge(before, after, [BEHIND, OWN]) == fates
+
+
+@pytest.mark.parametrize("keys", ["allowed: [{ip: 10.1.0.96/28}]", "port_security: false"])
+@pytest.mark.parametrize("server", ["", "db:eth0"])
+def test_a_new_interface_can_take_the_address_of_a_machine_behind_another(keys, server):
+    old = with_db(keys)
+    connections = [opened("10.1.0.11", "10.1.0.100", server), OWN]
+    assert judge(old, with_newcomer(old), connections) == ["doubtful", ""]
+    assert judge(old, with_newcomer(old, "10.1.0.101"), connections) == ["", ""]
+
+
+def test_only_an_addition_that_may_take_an_address_makes_the_plan_read_connections():
+    old = with_db("allowed: [{ip: 10.1.0.96/28}]")
+    assert HOOKS.cuts(change_of(old, with_newcomer(old))).are_possible
+    assert not HOOKS.cuts(change_of(old, with_newcomer(old, "10.1.0.50"))).are_possible
+    assert not HOOKS.cuts(change_of(SITE, with_newcomer(SITE))).are_possible
+
+
+def test_an_interface_may_declare_the_address_that_it_has_used():
+    old = with_db("allowed: [{ip: 10.1.0.100}]")
+    new = SITE.replace("[10.1.0.12/24,", "[10.1.0.12/24, 10.1.0.100/24,")
+    assert judge(old, new, [BEHIND, OWN]) == ["", ""]

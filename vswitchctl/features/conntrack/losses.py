@@ -13,7 +13,13 @@ from vswitchctl.features.conntrack.open_connections import OpenConnection
 from vswitchctl.features.conntrack.revoked_connections import Acls, find_tightened_zones
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.topology import Topology
-from vswitchctl.reachability.addresses import parse_address, version_of
+from vswitchctl.reachability.addresses import (
+    EVERY_ADDRESS,
+    parse_address,
+    single_addresses,
+    subnets,
+    version_of,
+)
 from vswitchctl.reachability.attachments import DETACHED, list_attachments
 from vswitchctl.reachability.narrowing import Narrowing, RuleComparison
 from vswitchctl.reachability.outside import guarded_addresses, uplinks
@@ -37,18 +43,20 @@ class Losses:
 
     - `rules` has the interfaces whose ACLs allow less.
     - `sources` has the addresses that port security takes from an interface.
-    - `macs` has the interfaces that may use fewer MAC addresses.
+    - `macs` has the addresses that an interface may send from with fewer MAC addresses.
     - `destinations` has those that an interface loses, perhaps to another interface of its node.
     - `peers` has the addresses that each network no longer finds at the same place.
+    - `contested` has the addresses that each network may find at a second interface.
     """
 
     def __init__(self, rewiring: Rewiring) -> None:
         self._rewiring = rewiring
         self.rules = dict(_compare_rules(rewiring))
         self.sources: dict[str, Ranges] = {}
-        self.macs = set[str]()
+        self.macs: dict[str, Ranges] = {}
         self.destinations: dict[str, Ranges] = {}
         self.peers: dict[str, Ranges] = {}
+        self.contested: dict[str, Ranges] = {}
         if _LAYOUT(rewiring.old) == _LAYOUT(rewiring.new) or not rewiring.new.networks:
             return
         moved = list(_list_claimed(rewiring.old, rewiring.new))
@@ -56,10 +64,11 @@ class Losses:
             moved += self._compare_interfaces()
             moved += _list_rerouted(rewiring)
         self.peers = _spread_over_routers(rewiring.old, moved)
+        self.contested = _spread_over_routers(rewiring.old, list(_list_contested(rewiring)))
 
     @property
     def are_beyond_rules(self) -> bool:
-        return bool(self.sources or self.macs or self.destinations or self.peers)
+        return bool(self.sources or self.macs or self.destinations or self.peers or self.contested)
 
     def _compare_interfaces(self) -> list[tuple[str, Ranges]]:
         """Record the losses of each interface. Return the addresses of the machines behind it that lose."""
@@ -76,8 +85,8 @@ class Losses:
             if lost := port.forged - successor.port.forged - declared:
                 self.sources[end] = lost
                 behind.append((port.network, lost & port.accepted))
-            if _loses_macs(rewiring.interfaces[end], rewiring.settings_after(end)):
-                self.macs.add(end)
+            if lost := _list_losing_macs(rewiring, end):
+                self.macs[end] = lost
             node = resolve_end(rewiring.new, successor.name).node_name
             if len(list(endpoints_of(rewiring.new, node))) > 1:
                 lost = _list_destinations(rewiring.old, end) - _list_destinations(
@@ -112,10 +121,17 @@ class Losses:
         return any(parse_address(peer) in self.destinations.get(end, NOTHING) for end, _, peer in sides)
 
     def may_lose_mac(self, connection: OpenConnection) -> bool:
-        """Check whether a machine behind an interface may have a MAC address that is no longer allowed."""
-        interfaces = self._rewiring.interfaces
+        """Check whether an end may send with a MAC address that is no longer allowed for its address."""
         sides = connection.list_sides()
-        return any(end in self.macs and own not in interfaces[end].bare_ips for end, own, _ in sides)
+        return any(parse_address(own) in self.macs.get(end, NOTHING) for end, own, _ in sides)
+
+    def may_lose_address(self, connection: OpenConnection) -> bool:
+        """Check whether an address gets a second owner. The model lets both of them receive its packets."""
+        for end, own, peer in connection.list_sides():
+            contested = self.contested.get(self._rewiring.interfaces[end].network, NOTHING)
+            if parse_address(own) in contested or parse_address(peer) in contested:
+                return True
+        return False
 
     def _may_drop_replies(self, connection: OpenConnection) -> bool:
         reply = connection.entry.reply
@@ -170,12 +186,52 @@ def _find_candidates(rewiring: Rewiring) -> dict[tuple[Acls, Acls], list[str]]:
     return group_by(find_tightened_zones(rewiring.old, rewiring.new, zones).values(), changes.__getitem__)
 
 
-def _loses_macs(old: Interface, new: Interface | None) -> bool:
-    """Check for a loss that the model does not know, because its packets have no MAC addresses."""
+def _list_losing_macs(rewiring: Rewiring, end: str) -> Ranges:
+    """Return a loss that the model does not know, because its packets have no MAC addresses."""
+    old = rewiring.interfaces[end]
+    new = rewiring.settings_after(end)
     if new is None or not new.port_security:
-        return False
-    kept = {pair.mac for pair in new.allowed}
-    return not old.port_security or any(pair.mac and pair.mac not in kept for pair in old.allowed)
+        return NOTHING
+    if not old.port_security:
+        return EVERY_ADDRESS - single_addresses(old.ip)
+    if not old.allowed:
+        return NOTHING
+    before = _list_sources_by_mac(old, rewiring.old.endpoint_mac(end))
+    after = _list_sources_by_mac(new, rewiring.new.endpoint_mac(rewiring.successor(end) or end))
+    lost = Ranges.union(addresses - after.get(mac, NOTHING) for mac, addresses in before.items())
+    return lost & Ranges.union(after.values())
+
+
+def _list_sources_by_mac(interface: Interface, own_mac: str) -> dict[str | None, Ranges]:
+    """Return the addresses that port security allows. None stands for the interface's own MAC address."""
+    own = single_addresses(interface.ip) if interface.ip else EVERY_ADDRESS
+    sources: dict[str | None, Ranges] = {None: own}
+    for pair in interface.allowed:
+        mac = None if pair.mac == own_mac else pair.mac
+        sources[mac] = sources.get(mac, NOTHING) | (subnets([pair.ip]) if pair.ip else own)
+    return sources
+
+
+def _list_contested(rewiring: Rewiring) -> Iterator[tuple[str, Ranges]]:
+    """Yield the newly declared addresses that another interface of each network may be using already."""
+    interfaces = rewiring.interfaces
+    open_ends = (end for end, interface in interfaces.items() if _list_further_addresses(interface))
+    for network, ends in group_by(open_ends, lambda end: interfaces[end].network).items():
+        declared = declared_addresses(rewiring.new).get(rewiring.network_after(network), NOTHING)
+        added = declared - declared_addresses(rewiring.old)[network]
+        if not added:
+            continue
+        usable = Ranges.union(_list_further_addresses(interfaces[end]) for end in ends)
+        # Such an interface usually declares the address that it has used.
+        successors = filter(None, map(rewiring.settings_after, ends))
+        kept = single_addresses(text for successor in successors for text in successor.ip)
+        yield network, (added & usable) - kept
+
+
+def _list_further_addresses(interface: Interface) -> Ranges:
+    if not interface.port_security or not interface.ip:
+        return EVERY_ADDRESS
+    return subnets(pair.ip for pair in interface.allowed if pair.ip) if interface.allowed else NOTHING
 
 
 def _list_destinations(topology: Topology, end: str) -> Ranges:
