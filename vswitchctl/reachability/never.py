@@ -78,7 +78,8 @@ def _holding(
         assumptions.append(f"the controller of bridge {bridge} does not redirect or rewrite it")
     if forwarder := find_forwarder(site.topology, sources, targets):
         assumptions.append(f"{forwarder} and other endpoints do not forward it")
-    if forbids_outside_dns(assertion) and (networks := _find_forwarding_networks(site, senders)):
+    forbids_dns = forbids_outside_dns(site.topology, assertion)
+    if forbids_dns and (networks := _find_forwarding_networks(site, senders)):
         assumptions.append(f"no data leaves in the DNS queries that are forwarded for {list_some(networks)}")
     return Outcome("holds", assumption=", and that ".join(assumptions)) if assumptions else HOLDS
 

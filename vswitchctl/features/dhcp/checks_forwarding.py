@@ -67,7 +67,7 @@ def _find_closing_acl(topology: Topology, acls: Iterable[str]) -> str:
 
 def _find_assertions(topology: Topology) -> Iterator[tuple[str, str]]:
     for placed in list_assertions(topology.expect):
-        if placed.kind == "never" and forbids_outside_dns(placed.assertion):
+        if placed.kind == "never" and forbids_outside_dns(topology, placed.assertion):
             for network in _select_networks(topology, placed.assertion.senders):
                 yield network, f"the assertion '{placed.text}' forbids the outside"
 

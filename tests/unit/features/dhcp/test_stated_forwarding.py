@@ -16,6 +16,7 @@ routers:
   edge: {networks: [web, db], through_host: true}
 groups:
   data: {members: ["box:eth0"]}
+  world: {addresses: [0.0.0.0/0]}
 nodes:
   br0: {kind: bridge}
   box: {kind: namespace, bridge: br0, interfaces: {eth0: {network: db, ip: 10.2.0.9/24, acls: box}}}
@@ -45,6 +46,7 @@ def refused(text: str) -> list[str]:
         site("{direction: out, action: deny, to: 0.0.0.0/0}, {direction: out, action: deny, to: '::/0'}"),
         site(DENY, dhcp="true, libvirt: true, portgroups: {default: {acls: box}}").replace(", acls: box", ""),
         site(never="from: {network: db}, to: outside"),
+        site(never="from: {network: db}, to: {group: world}"),
         site(never="from: {interface: 'box:eth0'}, to: any"),
         site(never="from: {group: data}, to: 0.0.0.0/0, protocol: udp"),
         site(never="from: 10.2.0.8/29, to: outside, except: {protocol: tcp, ports: 443}"),
