@@ -20,7 +20,8 @@ MAY_BE_LOST = {
         drivers/boot_records.py drivers/dnsmasq/* features/controllers/* lab/* sandbox/* runtime/sandbox.py
         drivers/processes/*_process.py drivers/processes/ovs_daemon.py drivers/processes/report_filter.py""",
     "The files belong to the kernel": """
-        drivers/netlink/* drivers/through_host/sysctls.py runtime/process_name.py""",
+        drivers/firewall_copy/network.py drivers/netlink/* drivers/through_host/sysctls.py
+        runtime/process_name.py""",
     "The daemon writes the file again at its start": "drivers/libvirt/lease_file.py",
     "The files are temporary, or surplus backups": """
         cluster/backups/backup.py cluster/backups/daily.py topology/formats/mininet_import/*

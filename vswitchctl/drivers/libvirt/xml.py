@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 from typing import Final
 
-from vswitchctl.model.state.adopted_networks import DEFAULT_SERVICES, MAX_DOMAIN_LENGTH, LibvirtServices
+from vswitchctl.model.state.adopted_networks import MAX_DOMAIN_LENGTH
 from vswitchctl.model.state.bridge_port import PortVlan, format_port_settings
-from vswitchctl.model.state.domains import DomainInterface
+from vswitchctl.model.state.domains import DEFAULT_SERVICES, DomainInterface, LibvirtServices
 from vswitchctl.runtime.plurals import counted
 
 MAX_XML_LENGTH: Final = 4 * 1024 * 1024

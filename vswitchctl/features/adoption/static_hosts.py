@@ -15,10 +15,9 @@ from vswitchctl.drivers.libvirt.static_hosts import (
 )
 from vswitchctl.errors import ApplyError
 from vswitchctl.features.adoption.fixed_addresses import Entry, list_entries, list_fixed_addresses
-from vswitchctl.features.libvirt_networks.network_state import have_networks_changed
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
-from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains
+from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains, have_networks_changed
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning

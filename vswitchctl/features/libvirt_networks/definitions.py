@@ -13,11 +13,10 @@ from vswitchctl.features.libvirt_networks.network_state import (
     find_obsolete_networks,
     find_obstacle,
     has_unused_network,
-    have_networks_changed,
     is_name_taken,
     needs_definition,
 )
-from vswitchctl.model.state.domains import ObservedDomains
+from vswitchctl.model.state.domains import ObservedDomains, have_networks_changed
 from vswitchctl.model.state.joined_nics import ManagedLibvirtNetwork
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.reconcile.passes import Pass, PassChanges

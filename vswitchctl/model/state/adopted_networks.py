@@ -5,24 +5,13 @@ from typing import Final, NamedTuple
 from pydantic import BaseModel, ConfigDict
 
 from vswitchctl.model.document.value_types import DomainName, InterfaceAddress, Mac, Mtu
+from vswitchctl.model.state.domains import DEFAULT_SERVICES, LibvirtServices
 from vswitchctl.model.state.owner import Owner
 
 FEATURE: Final = "adopted_networks"
 
 MAX_DOMAIN_LENGTH: Final = 253
 """RFC 1035 section 2.3.4 allows no longer name."""
-
-
-class LibvirtServices(NamedTuple):
-    """The services of libvirt's dnsmasq in a network. `has_dhcp` is about IPv4."""
-
-    has_dhcp: bool = False
-    has_dns: bool = True
-    domain: str = ""
-
-
-DEFAULT_SERVICES: Final = LibvirtServices()
-"""libvirt's default, which also stands for the services of a host that has not reported them."""
 
 
 class AdoptedFacts(BaseModel):

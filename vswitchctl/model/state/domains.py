@@ -3,10 +3,9 @@
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_interface
-from typing import Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from vswitchctl.model.document.vlan_interfaces import nic_of
-from vswitchctl.model.state.adopted_networks import DEFAULT_SERVICES, LibvirtServices
 from vswitchctl.runtime.differences import only_keys
 
 BYPASS_REASONS: Mapping[str, str] = {
@@ -117,6 +116,18 @@ class Addresses(NamedTuple):
     texts: tuple[str, ...]
 
 
+class LibvirtServices(NamedTuple):
+    """The services of libvirt's dnsmasq in a network. `has_dhcp` is about IPv4."""
+
+    has_dhcp: bool = False
+    has_dns: bool = True
+    domain: str = ""
+
+
+DEFAULT_SERVICES: Final = LibvirtServices()
+"""libvirt's default, which also stands for the services of a host that has not reported them."""
+
+
 @dataclass(frozen=True, slots=True)
 class LibvirtNetwork:
     """A virtual network that is defined in libvirt.
@@ -173,6 +184,13 @@ class ObservedDomains:
 
     def network(self, name: str) -> LibvirtNetwork | None:
         return next((network for network in self.networks if network.name == name), None)
+
+
+def have_networks_changed(before: ObservedDomains | None, after: ObservedDomains | None) -> bool:
+    """Check whether libvirt may have restarted a network, which resets its bridge and deletes its leases."""
+    if before is None or after is None:
+        return before is not after
+    return (before.networks, before.silent) != (after.networks, after.silent)
 
 
 class VifKey(NamedTuple):

@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from ipaddress import ip_interface
 
 from vswitchctl.model.document.networks import Network
-from vswitchctl.model.state.adopted_networks import AdoptedFacts, LibvirtServices
+from vswitchctl.model.state.adopted_networks import AdoptedFacts
+from vswitchctl.model.state.domains import LibvirtServices
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.topology.queries.dhcp import domain_of
 from vswitchctl.topology.queries.routing import router_of
