@@ -208,6 +208,26 @@ def test_without_br_netfilter_only_the_rules_for_bridges_count(firewall):
     assert [str(one.chain) for one in walk()] == ["bridge own through"]
 
 
+@pytest.mark.parametrize(
+    ("group", "rule"),
+    [
+        ("224.0.0.1", "iptables -I FORWARD -s 192.168.122.11 -d 224.0.0.0/4 -j DROP"),
+        ("255.255.255.255", "nft add rule bridge own through ip daddr @groups drop"),
+        ("ff02::1", "nft add rule bridge own through ip6 daddr ff00::/8 drop"),
+    ],
+)
+def test_a_rule_against_multicast_between_the_vms_is_reported(firewall, group, rule):
+    firewall.load("""
+        load libvirt-nat; iptables -I FORWARD -s 224.0.0.0/4 -j DROP
+        nft 'table bridge own { set groups { type ipv4_addr; elements = { 255.255.255.255 }; }
+            chain through { type filter hook forward priority 0; ip saddr @groups drop; }; }'""")
+    assert not firewall.drops_to_group(group)
+    assert not walk()
+    firewall.load(rule)
+    assert firewall.drops_to_group(group)
+    assert walk()
+
+
 def test_a_chains_digest_follows_only_the_rules_for_the_vms(firewall):
     firewall.load(FORMS["vms-apart-by-a-set"]["rules"])
     before = walk()

@@ -206,6 +206,17 @@ class FirewallHost(ExitStack):
                 receivers.append(pinger)
             return not _all_receive(receivers)
 
+    def drops_to_group(self, group: str) -> bool:
+        """Check whether a VM misses its neighbour's datagram to a group that every machine is in."""
+        version = ip_address(group).version
+        with ExitStack() as stack:
+            server = self._open(stack, "vm2", version, socket.SOCK_DGRAM)
+            server.bind(("", 5353))
+            sender = self._open(stack, "vm1", version, socket.SOCK_DGRAM)
+            sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+            sender.sendto(b"?", (group, 5353))
+            return not _all_receive([server])
+
 
 def _list_set(name: str) -> list[Any]:
     listed = json.loads(run("nft", "--json", f"list set inet vswitchctl-test {name}"))

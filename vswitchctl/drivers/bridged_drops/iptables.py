@@ -81,7 +81,7 @@ def _judge_option(option: str, value: str, traffic: Traffic) -> Match:
             return traffic.match_ports([pattern])
         case "-s" | "-d" if re.fullmatch(r"[^/]+/\d+", value):  # A mask can also have gaps.
             prefix = ip_network(value, strict=False)
-            return traffic.match_span(int(prefix[0]), int(prefix[-1]))
+            return traffic.match_span(int(prefix[0]), int(prefix[-1]), is_destination=option == "-d")
         case "--ctstate" | "--state":
             states = value.split(",")
             return match_any(one == traffic.state.upper() if one in _STATES else None for one in states)

@@ -5,7 +5,7 @@ import re
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 
 from vswitchctl.drivers.bridged_drops.traffic import Match, Step, Traffic, match_all, match_any, negate
@@ -83,7 +83,7 @@ class NftablesRules:
     def _find_addresses(self, chain: Chain, name: str, traffic: Traffic) -> list[Any]:
         """Return the elements of a set that the traffic may have, because a blocklist can be huge."""
         values = map(_without_timer, self._list_values(chain, "set", name))
-        return [value for value in values if _judge_address(value, traffic) is not False]
+        return [value for value in values if _judge_address(value, traffic, is_destination=True) is not False]
 
     def _list_values(self, chain: Chain, kind: Any, data: Any) -> list[Any]:
         match data:
@@ -151,7 +151,7 @@ def _judge_value(chain: Chain, field: Any, value: Any, traffic: Traffic) -> Matc
     if value == "*":
         return True
     if _is_address(field):
-        return _judge_address(value, traffic)
+        return _judge_address(value, traffic, is_destination=field["payload"]["field"] == "daddr")
     match field, value:
         case {"concat": fields}, {"concat": values}:
             pairs = zip(fields, values, strict=True)
@@ -181,8 +181,9 @@ def _judge_lookup(field: Any, value: Any, traffic: Traffic) -> Match:
     return None
 
 
-def _judge_address(value: Any, traffic: Traffic) -> Match:
+def _judge_address(value: Any, traffic: Traffic, *, is_destination: bool) -> Match:
     family = FAMILIES[traffic.subnet.version]
+    match_span = partial(traffic.match_span, is_destination=is_destination)
 
     def read(text: object) -> int:
         return int.from_bytes(socket.inet_pton(family, str(text)))
@@ -190,10 +191,10 @@ def _judge_address(value: Any, traffic: Traffic) -> Match:
     with suppress(OSError):  # The address is compared with another field.
         match value:
             case str():
-                return traffic.match_span(read(value), read(value))
+                return match_span(read(value), read(value))
             case {"range": [first, last]}:
-                return traffic.match_span(read(first), read(last))
+                return match_span(read(first), read(last))
             case {"prefix": {"addr": address, "len": length}}:
                 size = 1 << (traffic.subnet.max_prefixlen - length)
-                return traffic.match_span(read(address), read(address) + size - 1)
+                return match_span(read(address), read(address) + size - 1)
     return None

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
-from ipaddress import IPv4Network, IPv6Network
-from typing import Literal, NamedTuple
+from ipaddress import IPv4Network, IPv6Network, ip_address
+from typing import Final, Literal, NamedTuple
 
 from vswitchctl.drivers.firewall_chains import Chain
 
@@ -11,6 +11,9 @@ type Match = bool | None
 """True if all packets meet a condition, False if none does, and None if some may."""
 
 type Verdict = Literal["accept", "drop", "return", "jump", "goto"]
+
+_FIRST_GROUP: Final = {4: int(ip_address("224.0.0.0")), 6: int(ip_address("ff00::"))}
+"""The multicast addresses and the limited broadcast address lie above all others."""
 
 
 class Step(NamedTuple):
@@ -45,8 +48,10 @@ class Traffic(NamedTuple):
             return False
         return True if len(named) == len(self.ports) else None
 
-    def match_span(self, first: int, last: int) -> Match:
+    def match_span(self, first: int, last: int, *, is_destination: bool) -> Match:
         """Decide whether an address lies between two others, which are given as numbers."""
+        if is_destination and first >= _FIRST_GROUP[self.subnet.version]:
+            return None  # The machines also reach each other through groups.
         start, end = _span(self.subnet)
         if first <= start and end <= last:
             return True
