@@ -87,6 +87,24 @@ def test_the_vms_of_a_plain_linux_bridge_need_consent_too(host, stack, file):
     assert "VMs of br0 in chain ip filter FORWARD" in list_problems(stack)
 
 
+def test_a_further_vm_of_a_linux_bridge_needs_consent_for_its_rules(host, stack, file):
+    host.run("ip", "link", "add", "br0", "up", "type", "bridge")
+    host.define("web", Nic(MACS["web"], "10.7.0.4/24", "bridge", "br0"))
+    until(lambda: "web" in stack.cli("vm", "list"), "the daemon knows the VM")
+    stack.cli("adopt", "br0", "--yes", "--output", str(file))
+    host.define("lab", Nic(MACS["lab"], "10.7.0.5/24", "bridge", "br0", extra="<target dev='lab0'/>"))
+    until(lambda: "lab" in stack.cli("vm", "list"), "the daemon knows the later VM")
+    host.run("iptables", "-I", "FORWARD", "-m", "physdev", "--physdev-in", "lab0", "-j", "DROP")
+    node = (
+        f"lab: {{kind: vm, domain: lab, bridge: ovs-br0, interfaces: {{'{MACS['lab']}': {{network: br0}}}}}}"
+    )
+    file.write_text(file.read_text().replace("\nnodes:\n", f"\nnodes:\n  {node}\n"))
+    done = stack.call("apply", str(file), "--yes")
+    assert done.returncode == 1 and "firewall-bypassed" in done.stderr, done
+    stack.cli("apply", str(file), "--yes", "--accept", "firewall-bypassed")
+    stack.cli("acl", "add", "br0", "vms", "--from", "any", "--tcp", "23", "--action", "deny")
+
+
 def test_a_later_rule_is_a_problem_until_it_is_accepted_and_again_when_its_chain_changes(host, stack, file):
     stack.cli("adopt", "default", "--yes", "--output", str(file))
     assert not list_problems(stack)

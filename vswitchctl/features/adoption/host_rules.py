@@ -1,9 +1,9 @@
 """Keep an adoption from silently voiding the rules that the host's firewall has for the VMs.
 
 Adopted VMs leave the Linux bridge, so the firewall sees neither the packets between them nor their ports. A
-change that adopts a network beside such rules therefore needs consent. While they exist, every plan warns
-of them, and `status` reports a problem, which ends when that warning is accepted. The VMs are never given
-back automatically, because that would void their ACLs instead.
+change that adopts a network, or a further VM of a Linux bridge, beside such rules therefore needs consent.
+While they exist, every plan warns of them, and `status` reports a problem, which ends when that warning is
+accepted. The VMs are never given back automatically, because that would void their ACLs instead.
 """
 
 from collections.abc import Iterator
@@ -19,6 +19,7 @@ from vswitchctl.features.adoption.candidates import list_candidates
 from vswitchctl.features.adoption.draft import FUTURE_TAP
 from vswitchctl.features.adoption.joining import name_bridge_settings
 from vswitchctl.model.concerns import Concern, concerning
+from vswitchctl.model.document.node_index import index_nodes
 from vswitchctl.model.document.nodes import Vm
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
@@ -91,19 +92,25 @@ def _list_moved_ports(
                 yield nic.device
 
 
-def _identify(declared: Topology, network: str) -> tuple[object, ...]:
-    """Return what decides which bridge a network takes its VMs from."""
-    return network, declared.networks[network].libvirt, *list_external_bridges(declared, network)
+def _list_taken(declared: Topology, network: str) -> Iterator[tuple[object, ...]]:
+    """Yield the bridge that a network takes its VMs from, and each NIC that leaves it only if declared."""
+    takes_all = declared.networks[network].libvirt
+    yield network, takes_all, *list_external_bridges(declared, network)
+    for name, key, node in () if takes_all else index_nodes(declared).members.get(network, ()):
+        if isinstance(node, Vm):
+            yield network, declared.endpoint_mac(f"{name}:{key}")
 
 
 def _list_new_adoptions(change: PlannedChange) -> Iterator[Risk]:
+    if change.keeps_layout:
+        return
     declared = change.declared.topology
     former = set()
     if change.before is not None:
         before = change.before.declared
-        former = {_identify(before, network) for network in adopted_networks(before)}
+        former = {taken for network in adopted_networks(before) for taken in _list_taken(before, network)}
     for network in adopted_networks(declared):
-        if _identify(declared, network) not in former:
+        if not former.issuperset(_list_taken(declared, network)):
             yield Risk(change.declared.home, Section.NETWORKS.id(network))
 
 
