@@ -77,7 +77,7 @@ def test_our_static_host_goes_with_its_entry_in_every_way(host, stack):
     fix(stack, 20)
     assert holders(host, 20) == [WEB, WEB]
     assert "static host 192.168.122.20 of web" in fix(stack, None)
-    becomes(host, before)
+    assert definitions(host) == before
 
     fix(stack, 21)
     stack.cli("restart")

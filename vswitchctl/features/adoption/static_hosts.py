@@ -46,13 +46,18 @@ class StaticHosts(HostSetting[str, _Fixed]):
 
     def __init__(self) -> None:
         self._known_entries: frozenset[Entry] | None = None
+        self._changed_networks = frozenset[str]()
+        """These stay wanted without an address, so that a change waits until its last static host is gone."""
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[_Fixed]]:
         wanted = {}
         for topology, stored in inputs.intent.items():
             for name in adopted_networks(stored.declared):
                 network = stored.declared.networks[name]
-                if network.libvirt and (addresses := list_fixed_addresses(stored, name, inputs.domains)):
+                if not network.libvirt:
+                    continue
+                addresses = list_fixed_addresses(stored, name, inputs.domains)
+                if addresses or libvirt_name(name, network) in self._changed_networks:
                     entries = frozenset(one for one in list_entries(stored.declared) if one.network == name)
                     owner = Owner(topology, Section.NETWORKS.id(name))
                     wanted[libvirt_name(name, network)] = Wanted(_Fixed(addresses, entries), owner)
@@ -68,7 +73,7 @@ class StaticHosts(HostSetting[str, _Fixed]):
             network = inputs.domains.network(name)
             addresses = wanted.get(name, _Fixed()).addresses
             may_displace = {entry.ip for entry in new_entries if entry.libvirt == name}
-            if network is None and name not in wanted and not inputs.domains.silent:
+            if network is None and not addresses and not inputs.domains.silent:
                 forget_network(name)
             if network is None or network.uri in inputs.domains.silent:
                 continue
@@ -78,6 +83,7 @@ class StaticHosts(HostSetting[str, _Fixed]):
                 problem = Problem("failed", str(error))
             if problem:
                 problems[name] = problem
+        self._changed_networks = frozenset(list_changed_networks())
         return problems
 
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
