@@ -123,6 +123,19 @@ def test_a_static_host_of_the_owner_needs_consent_and_returns(host, stack):
     becomes(host, before)
 
 
+def test_a_rollback_leaves_a_later_static_host_of_the_owner(host, stack):
+    adopt(host)
+    fix(stack, 20)
+    fix(stack, None)
+    update(host, "add", "52:54:00:00:00:99", 20, "--live", "--config")
+    before = definitions(host)
+    stack.cli("rollback", "default", "--yes")
+    until(
+        lambda: "does not get its fixed address" in " ".join(stack.call("status").stdout.split()), "a warning"
+    )
+    assert definitions(host) == before
+
+
 def test_the_live_and_the_saved_definition_may_differ(host, stack):
     adopt(host)
     update(host, "add", WEB, 20, "--config")

@@ -180,7 +180,7 @@ def with_declared(name, mac, ip):
 def test_libvirt_reserves_the_lease_that_a_declared_nic_has_as_its_address(ip, reserved):
     intent = {"default": with_web(with_declared("web", "52:54:00:00:00:01", ip))}
     inputs = SimpleNamespace(intent=intent, domains=ObservedDomains(networks=(DEFAULT,)))
-    addresses = [fixed for one in StaticHosts().desired(inputs).values() for fixed in one.value.addresses]
+    addresses = [fixed for one in StaticHosts(list).desired(inputs).values() for fixed in one.value.addresses]
     assert [fixed.ip for fixed in addresses if fixed.is_needed] == reserved
 
 

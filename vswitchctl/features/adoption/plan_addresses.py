@@ -64,8 +64,9 @@ def _find_replaced_hosts(change: PlannedChange) -> Iterator[WarningView]:
             yield WarningView(
                 code=_CODE,
                 entity=Section.NETWORKS.id(name),
-                message=f"the address {ip} of VM '{by_ip[ip].vm}' replaces the static host {host} of libvirt "
-                f"network '{network.name}', which returns when the VM's entry is deleted",
+                message=f"the address {ip} of VM '{by_ip[ip].vm}' clashes with the static host {host} of "
+                f"libvirt network '{network.name}'. With your consent, it replaces that host until the VM's "
+                "entry is deleted, whereas after a rollback the VM does not get the address",
                 remedy="choose another address, or change that static host with 'virsh net-update'",
                 concern=concerning("static-host", ip, host),
             )

@@ -19,7 +19,7 @@ def create_settings(context: SettingContext) -> Iterator[HostSetting[Any, Any]]:
             yield HeldNics()
             yield HoldingHook()
         yield LinkFilter()
-        yield StaticHosts()
+        yield StaticHosts(context.store.history)
 
 
 HOOKS = RuntimeHooks(settings=create_settings, before_move=keep_open_connections)

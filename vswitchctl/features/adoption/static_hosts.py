@@ -1,6 +1,7 @@
 """Pass the addresses that the file fixes in an adopted libvirt network on to libvirt's DHCP server."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.lan_probe import Question, find_holders
@@ -18,6 +19,7 @@ from vswitchctl.features.adoption.fixed_addresses import Entry, list_entries, li
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.state.domains import LibvirtNetwork, ObservedDomains, have_networks_changed
+from vswitchctl.model.state.intent import Generation
 from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted, warning
@@ -26,6 +28,8 @@ from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.queries.adopted import adopted_networks
 
 _CHECK: Final = "fixed addresses"
+
+_MAX_AGE_OF_CONSENT: Final = timedelta(minutes=5)
 
 
 class _Fixed(NamedTuple):
@@ -37,14 +41,16 @@ class StaticHosts(HostSetting[str, _Fixed]):
     """Keeps a static host for each address. The keys are the names of the networks in libvirt.
 
     Consent is never stored. An entry therefore displaces a static host of the owner only when this process
-    first sees it appear, because its change has just been checked. Any later clash is a warning.
+    first sees it appear, because its change has just been checked. A rollback and a restore ask for no
+    consent, so their entries displace nothing. Any such clash is a warning.
     """
 
     name = "the static hosts in libvirt"
     awaits_removal = True
     check_interval = 60.0
 
-    def __init__(self) -> None:
+    def __init__(self, read_history: Callable[[str], Sequence[Generation]]) -> None:
+        self._read_history = read_history
         self._known_entries: frozenset[Entry] | None = None
         self._changed_networks = frozenset[str]()
         """These stay wanted without an address, so that a change waits until its last static host is gone."""
@@ -68,11 +74,12 @@ class StaticHosts(HostSetting[str, _Fixed]):
         entries = frozenset[Entry]().union(*(fixed.entries for fixed in wanted.values()))
         new_entries = frozenset[Entry]() if self._known_entries is None else entries - self._known_entries
         self._known_entries = entries
+        consented = self._list_checked_networks(inputs) if new_entries else set()
         problems = {}
         for name in wanted.keys() | list_changed_networks():
             network = inputs.domains.network(name)
             addresses = wanted.get(name, _Fixed()).addresses
-            may_displace = {entry.ip for entry in new_entries if entry.libvirt == name}
+            may_displace = {entry.ip for entry in new_entries if entry.libvirt == name and name in consented}
             if network is None and not addresses and not inputs.domains.silent:
                 forget_network(name)
             if network is None or network.uri in inputs.domains.silent:
@@ -86,8 +93,25 @@ class StaticHosts(HostSetting[str, _Fixed]):
         self._changed_networks = frozenset(list_changed_networks())
         return problems
 
+    def _list_checked_networks(self, inputs: SettingInputs) -> set[str]:
+        """Return the libvirt networks whose layout was last changed by a write that needed consent."""
+        names = set[str]()
+        for topology, stored in inputs.intent.items():
+            entries = list_entries(stored.declared)
+            if entries and _is_fresh_apply(self._read_history(topology)):
+                names.update(entry.libvirt for entry in entries)
+        return names
+
     def may_have_drifted(self, before: Pass, after: Pass, pass_changes: PassChanges) -> bool:
         return have_networks_changed(before.domains, after.domains)
+
+
+def _is_fresh_apply(history: Sequence[Generation]) -> bool:
+    """A restore adds no generation, so only the age of the last one shows that it has been restored."""
+    last = next((generation for generation in reversed(history) if generation.kind != "policy"), None)
+    if last is None or last.kind != "apply" or last.time is None:
+        return False
+    return datetime.now(UTC) - last.time < _MAX_AGE_OF_CONSENT
 
 
 def _update(
