@@ -61,7 +61,7 @@ def _is_filtered(bridge: str, version: int) -> bool:
 
 
 def _describe_traffic(bridge: str, declared: Collection[str], ports: frozenset[str]) -> Iterator[Traffic]:
-    """Yield the packets in the declared subnets, and in those of the bridge's own addresses."""
+    """Yield the packets in the declared subnets, and in the subnets of the bridge's own addresses."""
     index = next((index for index, name in socket.if_nameindex() if name == bridge), None)
     subnets = {ip_network(subnet) for subnet in declared}
     own = set()

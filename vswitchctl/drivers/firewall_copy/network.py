@@ -59,7 +59,7 @@ class Routing(NamedTuple):
 
 
 class Device(NamedTuple):
-    """A stand-in. `ifindex` is that of the host's device, and `port` is set only for a bridge."""
+    """A stand-in. `ifindex` identifies the host's device, and `port` is set only for a bridge."""
 
     name: str
     mac: str

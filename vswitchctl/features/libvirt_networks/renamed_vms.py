@@ -1,6 +1,6 @@
 """Let a renamed VM keep its former name too, so that it stays under the rules that named it.
 
-Its records have the new name in `name`, and the former one in `exact_name`. The VM gives the former name up
+Its records have the new name in `name`, and the former name in `exact_name`. The VM gives the former name up
 when the file no longer uses it, or when another VM in the network has it. Renaming either of two namesakes
 therefore ends their conflict.
 """

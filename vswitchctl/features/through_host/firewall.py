@@ -26,7 +26,7 @@ def _list_entrances(ways: ExitWays) -> Iterator[Entrance]:
 
 
 def find_planned_drops(host_exit: Exit) -> list[Rule]:
-    """Return the rules that would drop the router's connections to the internet, or those of its forwards."""
+    """Return the rules that would drop the router's connections to the internet, or its forwarded ones."""
     ways = find_exit_ways(host_exit)
     drops: list[Rule] = []
     for transit in host_exit.transits:
