@@ -12,7 +12,8 @@ from tests.support.waiting import PATIENCE, until
 from vswitchctl.model.state.domains import Domain, DomainInterface, ObservedDomains
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.topology.load import load_text
-from vswitchctl.topology.queries.vm_references import named_ends, vm_references
+from vswitchctl.topology.queries.vm_references import named_ends
+from vswitchctl.topology.resolved.references import vm_references
 
 SITE = """
 name: site

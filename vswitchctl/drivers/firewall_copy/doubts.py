@@ -13,9 +13,9 @@ from vswitchctl.drivers.firewall_copy.saved_rules import Part
 
 class Doubt(Enum):
     BLIND = auto()
-    """The rule needs something that the copy lacks, so the host may always decide otherwise."""
+    """The rule needs something that the copy lacks, such as a history, so the host may always decide otherwise."""
     VARYING = auto()
-    """The rule depends on chance, time, payload or history, so the copy shows only one of its results."""
+    """The rule depends on chance, time or payload, so the copy shows only one of its results."""
     RATE = auto()
     """The rule treats one packet as a quiet host does, but may drop the further packets of a question."""
 
@@ -39,8 +39,10 @@ def _keywords(*choices: str) -> str:
 
 _NFT: Final = {
     Doubt.BLIND: f"{_UNTRANSLATED}|"
-    + _keywords("socket|queue|tproxy|synproxy|osf|tunnel|fwd|ipsec out|rt ipsec|ether saddr", _DEVICE_TYPE),
-    Doubt.VARYING: _keywords("numgen|jhash|symhash|quota|(meta )?(time|day|hour|cpu)|meta random", _PAYLOAD),
+    + _keywords(
+        "quota|socket|queue|tproxy|synproxy|osf|tunnel|fwd|ipsec out|rt ipsec|ether saddr", _DEVICE_TYPE
+    ),
+    Doubt.VARYING: _keywords("numgen|jhash|symhash|(meta )?(time|day|hour|cpu)|meta random", _PAYLOAD),
     Doubt.RATE: _keywords("limit|meter|ct count|(add|update)(?= @)"),
 }
 
@@ -49,7 +51,7 @@ _REPRODUCED_MATCHES: Final = (
     "hbh|helper|hl|icmp|icmp6|iprange|ipv6header|mark|mh|multiport|owner|physdev|pkttype|realm|"
     "rpfilter|rt|sctp|set|state|tcp|tcpmss|tos|ttl|u32|udp|policy --dir in"
 )
-_VARYING_MATCHES: Final = "cpu|length|quota|recent|statistic|string|time"
+_VARYING_MATCHES: Final = "cpu|length|statistic|string|time"
 _RATE_MATCHES: Final = "connlimit|hashlimit|limit"
 
 _IPTABLES: Final = {
