@@ -52,8 +52,8 @@ def test_the_hooks_create_every_host_setting(tmp_path: Path) -> None:
     context = SettingContext(
         ovs=None,
         ovs_remote=str,
-        libvirt=SimpleNamespace(),
-        store=None,
+        libvirt=SimpleNamespace(uris=("qemu:///system",)),
+        store=SimpleNamespace(history=list),
         appctl=None,
         state_dir=tmp_path,
         run_dir=tmp_path,

@@ -94,6 +94,8 @@ OF_NOTHING = {
     "no gateway is handed over, because systemd does not say whether the host stops: %s",
     "cannot renew the certificate %s: %s",
     "renewed the certificate %s until %s",
+    "installed the libvirt hook %s, and reloaded libvirt",
+    "cannot delete %s",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

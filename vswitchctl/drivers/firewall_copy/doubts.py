@@ -13,7 +13,7 @@ from vswitchctl.drivers.firewall_copy.saved_rules import Part
 
 class Doubt(Enum):
     BLIND = auto()
-    """The rule needs something that the copy lacks, such as a history, so the host may always decide otherwise."""
+    """The rule needs a socket, a history or other state of the host, which may always decide otherwise."""
     VARYING = auto()
     """The rule depends on chance, time or payload, so the copy shows only one of its results."""
     RATE = auto()
@@ -49,7 +49,7 @@ _NFT: Final = {
 _REPRODUCED_MATCHES: Final = (
     "addrtype|ah|cgroup|comment|connbytes|connlabel|connmark|conntrack|dccp|devgroup|dscp|dst|ecn|esp|frag|"
     "hbh|helper|hl|icmp|icmp6|iprange|ipv6header|mark|mh|multiport|owner|physdev|pkttype|realm|"
-    "rpfilter|rt|sctp|set|state|tcp|tcpmss|tos|ttl|u32|udp|policy --dir in"
+    "rpfilter|rt|sctp|set|state|tcp|tcpmss|tos|ttl|u32|udp|policy --dir in|recent --set"
 )
 _VARYING_MATCHES: Final = "cpu|length|statistic|string|time"
 _RATE_MATCHES: Final = "connlimit|hashlimit|limit"
