@@ -113,6 +113,8 @@ def usable_round_trips(sender: Party, receiver: Party, whole: Way, packets: Pack
 def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     """Keep the packets for which the sender has a route, and the receiver has a route back."""
     routed = _routed_along(way, sender, receiver) | _sent_through_host(sender, receiver)
+    if _is_behind_next_hop(receiver):  # Its replies must pass the port security of that hop.
+        routed &= receiver.port.forged
     way = way._replace(destinations=way.destinations & routed)
     if way.returns_inside is not None:
         way = way._replace(sources=way.sources & way.returns_inside)
@@ -127,6 +129,10 @@ def _with_routes(sender: Party, receiver: Party, way: Way) -> Way:
     if unanswered:  # NAT may pick an address to which no reply returns, so no packet is kept.
         return way._replace(sources=NOTHING)
     return way
+
+
+def _is_behind_next_hop(party: Party) -> bool:
+    return bool(party.port.hops) and not party.port.is_uplink and not party.terminal.addresses
 
 
 def _sent_through_host(sender: Party, receiver: Party) -> Ranges:
@@ -158,8 +164,7 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
         return routes.by_gateway | (routes.on_link & ways.nat_addresses(party.port.network))
     # The way stays on the link, but the gateway may send a packet back to the other party on that link.
     via_gateway = routes.by_gateway
-    is_behind_next_hop = other.port.hops and not other.port.is_uplink and not other.terminal.addresses
-    if not is_behind_next_hop:
+    if not _is_behind_next_hop(other):
         via_gateway &= ways.routed_addresses(party.port.network)
     if via_gateway:
         via_gateway &= ways.delivered_to(other.terminal, ways.origin_of(party.port))

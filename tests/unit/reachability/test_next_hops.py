@@ -67,6 +67,11 @@ def test_a_rule_port_security_or_a_missing_route_breaks_it(site, old, new):
     assert decide(site.replace(old, new), CLIENT, APP).status == "broken"
 
 
+@pytest.mark.parametrize("source", [APP, NEAR])
+def test_port_security_that_drops_the_replies_breaks_it(site, source):
+    assert decide(site.replace("ip: 10.8.0.0/24}]", "ip: 10.8.0.128/25}]"), source, CLIENT).status == "broken"
+
+
 def test_a_denial_of_the_next_hop_spares_the_machines_behind_it():
     denial = "{direction: in, action: deny, from: {interface: 'gate:eth0'}}, "
     assert decide(SITE.replace("ssh: [", f"ssh: [{denial}"), CLIENT, APP).status == "holds"
