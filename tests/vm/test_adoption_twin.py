@@ -143,6 +143,9 @@ def create_a_vm(site):
 
 def fix_addresses(site):
     """The file takes a free address, and one of the owner's. On the twin, the owner edits libvirt instead."""
+    # Release 0.13.0 has copied the owner's static host into the file.
+    if site.is_adopted and "wiki" in site.host.stack.cli("export", "default"):
+        site.host.stack.cli("vm", "address", "default", "default/wiki", "auto", "--yes")
     for guest, address in (("new", "192.168.122.50"), ("copy", "192.168.122.21")):
         if site.is_adopted:
             accept = ("--accept", "static-host-replaced") if guest == "new" else ()
