@@ -1,13 +1,14 @@
 """Tell the libvirt hook which NICs have rules, so that they wait for the daemon without a network."""
 
 from collections.abc import Iterator, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 from xml.sax.saxutils import escape
 
 from vswitchctl.compiler.vm_nics import vm_nics
 from vswitchctl.drivers.libvirt.hooks import has_qemu_driver, read_held_nics, write_held_nics
-from vswitchctl.model.derived import derived
-from vswitchctl.model.document.node_index import nodes_of_type
+from vswitchctl.model.derived import Appended, derived, derived_index
+from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.node_index import index_nodes, nodes_of_type
 from vswitchctl.model.document.nodes import Bridge, Vm
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import nic_of
@@ -18,7 +19,13 @@ from vswitchctl.model.state.joined_nics import libvirt_name
 from vswitchctl.model.state.resources import Owner
 from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInputs, Wanted
 from vswitchctl.topology.joined_nics import find_port_group
-from vswitchctl.topology.queries.adopted import adopted_networks, has_rules, list_external_bridges
+from vswitchctl.topology.queries.adopted import (
+    adopted_networks,
+    has_rules,
+    has_rules_beyond,
+    list_external_bridges,
+    open_acls,
+)
 
 _ANY_SOURCE: Final = "<interface "
 
@@ -71,22 +78,43 @@ def list_held(declared: Topology) -> Mapping[EntityId, tuple[str, str]]:
     for name in adopted_networks(declared):
         if any(is_held for is_held, _ in _list_groups(declared, name)):
             held[Section.NETWORKS.id(name)] = "", ""
-    vms = nodes_of_type(declared, Vm)
-    # The daemon never plugs any other NIC, so nothing would end its wait.
-    plugged = _list_plugged_ends(declared) if vms else set()
-    for name, node in vms.items():
-        for key, interface in node.interfaces.items():
-            mac = nic_of(key)
-            if f"{name}:{mac}" in plugged and not interface.bypass and has_rules(declared, interface):
-                held[interface_id(name, mac)] = name, mac
+    nics = _list_declared_nics(declared)
+    other_ends = _find_other_ends(declared) if nics else {}
+    bridges = nodes_of_type(declared, Bridge)
+    open_names = open_acls(declared)
+    for end, entity, place, interface in nics:
+        # The daemon plugs a NIC only into its own bridges, so nothing would end the wait of another.
+        if other_ends.get(end) in bridges and has_rules_beyond(open_names, interface):
+            held[entity] = place
     return held
 
 
-def _list_plugged_ends(declared: Topology) -> set[str]:
-    ends = set[str]()
-    for link in declared.links:
-        ends.update(end for end, other in link.ways if isinstance(declared.nodes.get(other), Bridge))
-    return ends
+class _DeclaredNic(NamedTuple):
+    """An interface of a VM. The other fields describe its NIC, which several VLAN interfaces can share."""
+
+    end: str
+    entity: EntityId
+    node_and_mac: tuple[str, str]
+    interface: Interface
+
+
+@derived_index("nodes")
+def _list_declared_nics(_: Topology, appended: Appended[list[_DeclaredNic]]) -> list[_DeclaredNic]:
+    nics = list(appended.earlier or [])
+    for name, node in appended.entries:
+        for key, interface in node.interfaces.items() if type(node) is Vm else ():
+            if not interface.bypass:
+                mac = nic_of(key)
+                nics.append(_DeclaredNic(f"{name}:{mac}", interface_id(name, mac), (name, mac), interface))
+    return nics
+
+
+@derived_index("links")
+def _find_other_ends(_: Topology, appended: Appended[dict[str, str]]) -> dict[str, str]:
+    other_ends = dict(appended.earlier or {})
+    for link in appended.entries:
+        other_ends.update(link.ways)
+    return other_ends
 
 
 def _list_groups(declared: Topology, name: str) -> Iterator[tuple[bool, str]]:
@@ -100,11 +128,12 @@ def _list_groups(declared: Topology, name: str) -> Iterator[tuple[bool, str]]:
 @derived("networks", "nodes", "links", "acls", stored=("document",), versions=1)
 def _describe_held_nics(stored: Stored) -> str:
     """Name a declared NIC only by its MAC address, so that it also waits after its VM was renamed."""
-    macs = [mac for _, mac in list_held(stored.declared).values() if mac]
-    entries = [(True, _ANY_SOURCE, _attribute("address", mac)) for mac in macs]
+    held = list_held(stored.declared).values()
+    lines = [f"hold\t{_ANY_SOURCE}\taddress='{mac}'\n" for _, mac in held if mac]
     for name in adopted_networks(stored.declared):
-        entries += _list_adopted_entries(stored, name)
-    return "".join(f"{'hold' if is_held else 'pass'}\t{source}\t{nic}\n" for is_held, source, nic in entries)
+        for is_held, source, nic in _list_adopted_entries(stored, name):
+            lines.append(f"{'hold' if is_held else 'pass'}\t{source}\t{nic}\n")
+    return "".join(lines)
 
 
 def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str, str]]:
@@ -117,10 +146,9 @@ def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str
     bridges = list_external_bridges(stored.topology, name)
     sources = [f"<source {_attribute('bridge', bridge)}" for bridge in bridges]
     sources.append(_attribute("network", libvirt_name(name, network)))
-    for node in nodes_of_type(declared, Vm).values():
-        for mac, nic in node.interfaces.items():
-            if nic.network == name:  # A declared NIC does not get the rules of a port group.
-                yield from ((False, source, _attribute("address", mac)) for source in sources)
+    for _, mac, node in index_nodes(declared).members.get(name, ()):
+        if type(node) is Vm:  # A declared NIC does not get the rules of a port group.
+            yield from ((False, source, _attribute("address", mac)) for source in sources)
     for is_held, group in _list_groups(declared, name):
         yield from ((is_held, source, group and _attribute("portgroup", group)) for source in sources)
 
@@ -128,6 +156,8 @@ def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str
 @derived("networks", "nodes", "links", "acls", stored=("document",), versions=1, variants=1)
 def _describe_other_vms(stored: Stored, domains: ObservedDomains) -> str:
     """Exempt each VM that only shares a MAC address with a declared one, because it is never plugged."""
+    if not domains.domains:
+        return ""
     macs = {mac for _, mac in list_held(stored.declared).values() if mac}
     if not macs:
         return ""
