@@ -42,6 +42,7 @@ ASKED_FOR: Final = frozenset(
         "host-network-opens",
         "mirror-between-tenants",
         "number-reused",
+        "outside-shrinks",
         "own-controller",
         "sflow-between-tenants",
         "sflow-unencrypted",

@@ -10,6 +10,7 @@ from operator import and_
 from typing import NamedTuple
 
 from vswitchctl.model.entity_id import Section
+from vswitchctl.reachability.addresses import subnets
 from vswitchctl.reachability.attachments import Routes
 from vswitchctl.reachability.filters import Entry, Filter, Remote
 from vswitchctl.reachability.hairpin import Denial, list_denials
@@ -25,6 +26,7 @@ from vswitchctl.reachability.services import (
 from vswitchctl.reachability.stations import Station
 from vswitchctl.reachability.ways import Way
 from vswitchctl.topology.queries.adopted import IsolatedAdopted, RoutedAdopted
+from vswitchctl.topology.queries.owned_subnets import subnets_behind
 
 
 class SideRules(NamedTuple):
@@ -165,7 +167,8 @@ def _routed_along(way: Way, party: Party, other: Party) -> Ranges:
     # The way stays on the link, but the gateway may send a packet back to the other party on that link.
     via_gateway = routes.by_gateway
     if not _is_behind_next_hop(other):
-        via_gateway &= ways.routed_addresses(party.port.network)
+        behind = subnets(subnets_behind(party.site.topology, party.port.network))
+        via_gateway &= ways.routed_addresses(party.port.network) | behind
     if via_gateway:
         via_gateway &= ways.delivered_to(other.terminal, ways.origin_of(party.port))
     return routes.on_link | via_gateway

@@ -16,10 +16,11 @@ KNOWN_KEYS: Final = {
     "floating IP": "to",
     "group": "members addresses",
     "host-port": _NODE_KEYS,
-    "interface": _NIC_KEYS,
+    "interface": f"{_NIC_KEYS} subnets",
     "link": "kind cost number emulate",
     "namespace": f"{_NODE_KEYS} external",
-    "network": "tenant subnets range reserved addresses vni mac_ageing storm libvirt external_dhcp",
+    "network": "tenant subnets range reserved addresses vm_subnets vni mac_ageing storm libvirt "
+    "external_dhcp",
     "port forward": "to affinity",
     "port group": _NIC_KEYS,
     "route": "network",

@@ -19,7 +19,7 @@ LEFT_OUT = {
         Bridge.ovsdb Bridge.openflow Bridge.address Bridge.unprotected""",
     "It needs a VM. The test of the assertions' verdicts covers VMs that may join.": """
         Vm.* PortGroup.* Network.libvirt Network.portgroups Network.external_dhcp Peer.portgroup
-        Interface.bypass Network.adopted Adopted.*""",
+        Interface.bypass Network.adopted Adopted.* Network.vm_subnets""",
     "The judges write the assertions themselves, because a broken one would refuse the change.": """
         Topology.expect Expect.* Assertion.* Selector.* Service.*""",
     "It limits rates, so the fate of a packet would depend on the time.": """

@@ -57,6 +57,7 @@ networks:
     subnets: 10.2.0.0/24
     mtu: 1400
     range: 10.2.0.100-10.2.0.199
+    vm_subnets: {pods: 10.244.1.0/24}
     vlan: 20
     libvirt: true
     dhcp: {address: 10.2.0.2, gateway: 10.2.0.11, resolvers: []}
@@ -199,7 +200,7 @@ nodes:
     default_route: false
     movable: false
     standalone: false
-    interfaces: {eth0: {network: home, ip: 10.4.0.11/24, allowed: {ip: 10.9.0.0/24}}}
+    interfaces: {eth0: {network: home, ip: 10.4.0.11/24, subnets: 10.244.2.0/24, allowed: {ip: 10.9.0.0/24}}}
   web1:
     kind: namespace
     description: first

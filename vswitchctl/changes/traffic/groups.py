@@ -103,7 +103,9 @@ class GroupState(Party):
 
 
 def primary_addresses(station: Station, attachment: Attachment | None) -> Ranges:
-    return station.addresses if attachment is None or station.is_stand_in else attachment.primary
+    if attachment is None or station.is_stand_in:
+        return station.addresses - station.owned
+    return attachment.primary
 
 
 class Group:

@@ -10,7 +10,7 @@ from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.decision import ANY_RECEIVER, Destination
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import traced_services
-from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, group_mac, is_link_local
+from vswitchctl.diagnostics.tracing.first_hop import group_mac, holding_ends, is_link_local
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.lan_entry import is_for_nat
 from vswitchctl.diagnostics.tracing.namespace_state import has_address
@@ -24,6 +24,7 @@ from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.nat import outer_owner
+from vswitchctl.topology.queries.owned_subnets import owns
 from vswitchctl.topology.queries.routing import find_router, is_routed, router_of
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 from vswitchctl.topology.resolved.nat import list_holders
@@ -135,7 +136,9 @@ def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
     version = 4 if walk.translations else 6
     for end in walk.reached:
         interface = topology.interface(end)
-        if interface is not None and address in interface.bare_ips and ip_address(address).version == version:
+        if interface is None or not address_of(address) or ip_address(address).version != version:
+            continue
+        if address in interface.bare_ips or owns(topology, interface, address):
             return end
     return ""
 
@@ -143,8 +146,8 @@ def _find_taker(hosts: Hosts, walk: Walk, source: Sender, address: str) -> str:
 def _find_by_address(hosts: Hosts, source: Sender, address: str) -> Sender | None:
     """Return the connected endpoint that has an address in a network that the source can reach."""
     topology = source.topology
-    declaring = declaring_ends(topology, address)
-    ends = [declaring.get(network) for network in (source.network, *other_networks_of_router(source))]
+    holders = holding_ends(topology, address)
+    ends = [holders.get(network) for network in (source.network, *other_networks_of_router(source))]
     if is_link_local(address):
         on_link = interfaces_in(topology, source.network)
         ends += [

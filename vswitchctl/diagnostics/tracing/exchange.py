@@ -25,7 +25,7 @@ from vswitchctl.diagnostics.tracing.learned_addresses import with_learned_addres
 from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending, Transcript
 from vswitchctl.diagnostics.tracing.nat_targets import compare_other_targets
 from vswitchctl.diagnostics.tracing.neighbours import Neighbours
-from vswitchctl.diagnostics.tracing.packet import Packet, first_packet, with_vlan_network
+from vswitchctl.diagnostics.tracing.packet import Packet, address_of, first_packet, with_vlan_network
 from vswitchctl.diagnostics.tracing.path import run_trace
 from vswitchctl.diagnostics.tracing.reception import find_receiver, find_relay
 from vswitchctl.diagnostics.tracing.switching import Switching
@@ -35,6 +35,7 @@ from vswitchctl.model.entity_id import Section
 from vswitchctl.model.ip_protocols import PROTOCOLS_WITH_PORTS
 from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.topology.queries.endpoint_routes import find_route
+from vswitchctl.topology.queries.owned_subnets import owns
 from vswitchctl.topology.resolved.endpoints import resolve_end
 
 
@@ -139,7 +140,7 @@ class Exchanges:
             self._run(conversation.reply(server, request, addresses))
         elif receiver is not None:
             to = receiver.end
-            handover = f"that bridge passes the packet to {to}" if receiver.via else ""
+            handover = _describe_handover(request, receiver)
             self._run(conversation.reply_from(receiver, request))
         else:
             handover = f"{address} answers"
@@ -165,6 +166,18 @@ class Exchanges:
             self._run(conversation.reply_from_outside(first))
         lead = f"the host passes the packet from {source.end} to router {relay.router}"
         return replace(beyond, source=source, legs=tuple(conversation.legs), lead=(lead, *beyond.lead))
+
+
+def _describe_handover(request: Leg, receiver: Sender) -> str:
+    """Return the condition on which an endpoint replies to a packet that the switches deliver, or ''."""
+    if receiver.via:
+        return f"that bridge passes the packet to {receiver.end}"
+    _, destination = request.frame.addresses
+    address = address_of(destination)
+    interface = receiver.interface
+    if not address or interface is None or address in interface.bare_ips:
+        return ""
+    return f"{address} answers" if owns(receiver.topology, interface, address) else ""
 
 
 def _explain_missing_reply(request: Leg, *, is_taken: bool) -> str:

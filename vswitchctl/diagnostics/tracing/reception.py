@@ -8,7 +8,7 @@ from vswitchctl.diagnostics.tracing.conntrack_entries import PORT_PROTOCOLS
 from vswitchctl.diagnostics.tracing.destination import other_networks_of_router
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.feature_hooks import Relay, TraceHooks, find_service
-from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, find_impersonated_end
+from vswitchctl.diagnostics.tracing.first_hop import declaring_ends, find_impersonated_end, holding_ends
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
@@ -52,9 +52,9 @@ def find_receiver(hosts: Hosts, request: Leg) -> Sender | None:
 
 
 def _find_holder(request: Leg, network: str) -> str:
-    """Return the endpoint that declares a packet's destination in a network, or ''."""
+    """Return the endpoint that declares or owns a packet's destination in a network, or ''."""
     _, address = request.frame.addresses
-    return declaring_ends(request.sent.sender.topology, address_of(address)).get(network, "")
+    return holding_ends(request.sent.sender.topology, address_of(address)).get(network, "")
 
 
 def _list_objections(hosts: Hosts, request: Leg) -> Iterator[Objection | None]:
@@ -64,7 +64,7 @@ def _list_objections(hosts: Hosts, request: Leg) -> Iterator[Objection | None]:
     # A switch does not send a frame back into the Linux bridge from which it has come.
     stays_bridged = bool(source.via) and request.switching.is_miss and not request.switching.loss
     if service := find_service(request):
-        refusal = service.explain_refusal(source.network, request.sent.packet.fields)
+        refusal = service.explain_refusal(source.topology, source.network, request.sent.packet.fields)
         yield Objection("dropped", refusal) if refusal else None
         return
     if receiver is not None and request.verdict == "delivered":

@@ -82,9 +82,10 @@ class Losses:
                 continue
             port = before[end].port
             declared = declared_addresses(rewiring.new)[successor.port.network]
-            if lost := port.forged - successor.port.forged - declared:
+            disowned = before[end].owned - successor.addresses
+            if lost := ((port.forged - declared) | disowned) - successor.port.forged:
                 self.sources[end] = lost
-                behind.append((port.network, lost & port.accepted))
+                behind.append((port.network, lost & (port.accepted | disowned)))
             if lost := _list_losing_macs(rewiring, end):
                 self.macs[end] = lost
             node = resolve_end(rewiring.new, successor.name).node_name

@@ -51,7 +51,8 @@ def _list_routes(topology: Topology) -> Iterator[tuple[str, str, str]]:
 def _list_dropped(topology: Topology, placed: PlacedInterface, to: str) -> Iterator[str]:
     """Yield a destination unless a part of it is allowed. A default route stands for the node's subnets."""
     destination = ip_network(to)
-    if any(pair.ip and ip_network(pair.ip).overlaps(destination) for pair in placed.interface.allowed):
+    usable = (*placed.interface.subnets, *(pair.ip for pair in placed.interface.allowed if pair.ip))
+    if any(ip_network(text).overlaps(destination) for text in usable):
         return
     if destination.prefixlen:
         yield to

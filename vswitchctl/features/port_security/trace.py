@@ -22,6 +22,7 @@ from vswitchctl.pipeline.tables import (
     SOURCE_ADDRESS,
 )
 from vswitchctl.pipeline.trace_text import TraceStep
+from vswitchctl.topology.queries.owned_subnets import owned_subnets
 
 _DHCP_SERVER = "may not act as a DHCP server without 'dhcp_server: true'"
 _ROUTER = "may not send router advertisements or redirects without 'router: true'"
@@ -106,10 +107,11 @@ def _allowed_addresses(source: Sender, version: int, fields: Headers) -> list[st
     if interface is None:
         return []
     pairs = [(source.mac, None), *((pair.mac or source.mac, pair.ip) for pair in interface.allowed)]
+    own = [*source.addresses(version), *owned_subnets(source.topology, interface)]
     addresses: list[str] = []
     for mac, allowed in pairs:
         if not _is_none_of("dl_src", fields, [mac]):
-            addresses += [allowed] if allowed else source.addresses(version)
+            addresses += [allowed] if allowed else own
     return [address for address in dict.fromkeys(addresses) if (":" in address) == (version == 6)]
 
 

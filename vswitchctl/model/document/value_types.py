@@ -17,6 +17,7 @@ from vswitchctl.model.document.device_names import device_name as device_name  #
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
 from vswitchctl.model.document.spellings import (
+    ONE_OR_MANY,
     address,
     allowed_addresses,
     interface_address,
@@ -90,6 +91,7 @@ DomainName = Annotated[
     str, StringConstraints(min_length=1, max_length=255), AfterValidator(_check_domain_name)
 ]
 Subnet = Annotated[str, AfterValidator(subnet)]
+OwnedSubnets = Annotated[tuple[Subnet, ...], ONE_OR_MANY]
 InterfaceAddress = Annotated[str, AfterValidator(interface_address)]
 Address = Annotated[str, AfterValidator(address)]
 TunnelAddress = Annotated[str, AfterValidator(tunnel_address)]

@@ -12,6 +12,8 @@ from vswitchctl.model.identifiers import split_address
 from vswitchctl.topology.queries.assigned_addresses import list_assigned
 from vswitchctl.topology.queries.dhcp import service_addresses
 from vswitchctl.topology.queries.nat import outer_ranges
+from vswitchctl.topology.queries.own_prefixes import division_of
+from vswitchctl.topology.queries.owned_subnets import owned_subnets, subnets_of_members
 
 _EVERY_ADDRESS: Final = {4: "0.0.0.0/0", 6: "::/0"}
 
@@ -53,11 +55,13 @@ def _owned_addresses(topology: Topology, name: str) -> Iterator[str]:
     interfaces = [node.interfaces[nic] for _, nic, node in index_nodes(topology).members.get(name, ())]
     for interface in interfaces:
         yield from interface.bare_ips
+        yield from owned_subnets(topology, interface)
     allow_lists = [interface.allowed for interface in interfaces]
     allow_lists += [group.allowed for group in network.portgroups.values()]
     for pairs in allow_lists:
         yield from (pair.ip for pair in pairs if pair.ip and _is_single(pair.ip))
     yield from list_assigned(network)
+    yield from division_of(network).list_prefixes(list_assigned(network))
     yield from network.gateway
     yield from (str(service.address) for service in service_addresses(topology, name))
     if network.host_ip:
@@ -82,4 +86,4 @@ def _related_subnets(topology: Topology, name: str) -> Iterator[str]:
             routed.update(router.networks)
     for other_name, other in topology.networks.items():
         if other.tenant == tenant or other_name in routed:
-            yield from other.subnets
+            yield from subnets_of_members(topology, other_name)

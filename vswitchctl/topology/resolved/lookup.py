@@ -4,7 +4,8 @@ The first of these forms that fits anything decides. Each may have the prefix 'T
 
 1. A node or one of its interfaces: 'web1' or 'web1:eth0'.
 2. A VM as libvirt knows it: 'NETWORK/DOMAIN', 'NETWORK/DOMAIN:MAC' or 'DOMAIN'.
-3. An IP address, with or without its prefix length, and then an address that port security allows.
+3. An IP address, with or without its prefix length. An interface has it, or else owns a subnet with it, or
+   else lists it under `allowed`.
 4. A MAC address.
 
 Only its own host knows a TAP device, so the API first replaces that name (see `api/tap_devices.py`). To limit
@@ -23,6 +24,7 @@ from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.document.vlan_interfaces import tag_of
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.model.state.intent import Intent, Stored
+from vswitchctl.topology.queries.owned_subnets import find_owners
 from vswitchctl.topology.queries.vm_references import named_ends, parse_reference
 from vswitchctl.topology.resolved.endpoints import End, list_endpoints, resolve_end
 from vswitchctl.topology.similar_names import list_some, suggest_name
@@ -89,6 +91,11 @@ def _by_address(topology: Topology, text: str) -> Iterator[str]:
             yield endpoint.name
 
 
+def _by_owned_subnet(topology: Topology, text: str) -> Iterable[str]:
+    address = parse_address(text)
+    return find_owners(topology, address).values() if address else ()
+
+
 def _by_allowed_address(topology: Topology, text: str) -> Iterator[str]:
     address = parse_address(text)
     for endpoint in list_endpoints(topology) if address else ():
@@ -108,7 +115,7 @@ def _by_mac(topology: Topology, text: str) -> Iterable[str]:
 type _Form = Callable[[Topology, str], Iterable[str]]
 
 _NAMES: Final[tuple[_Form, ...]] = (_by_node, _by_network_and_domain, _by_domain)
-_ADDRESSES: Final[tuple[_Form, ...]] = (_by_address, _by_allowed_address, _by_mac)
+_ADDRESSES: Final[tuple[_Form, ...]] = (_by_address, _by_owned_subnet, _by_allowed_address, _by_mac)
 
 
 def _match(intent: Intent, text: str, forms: Iterable[_Form]) -> list[Match]:

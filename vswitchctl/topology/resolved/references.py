@@ -69,7 +69,7 @@ def _of_acls(topology: Topology) -> Iterator[Reference]:
 
 def _of_networks(topology: Topology) -> Iterator[Reference]:
     for name, network in topology.networks.items():
-        texts = [f"{name}/{entry}" for entry in network.addresses]
+        texts = [f"{name}/{entry}" for entry in (*network.addresses, *network.vm_subnets)]
         texts += list_assigned(network)
         if network.dhcp is not None:
             texts += chain.from_iterable(network.dhcp.records.values())

@@ -43,6 +43,12 @@ def toggle_second_address(draft: Draft) -> None:
         interface["ip"].append(draft.make_addresses(interface["network"], draft.random.randint(41, 45))[0])
 
 
+def toggle_subnets(draft: Draft) -> None:
+    """Put a subnet behind an endpoint, or take it away. Endpoints of two tenants may get the same one."""
+    _, interface = draft.choose_interface()
+    toggle(interface, "subnets", [f"172.20.{draft.random.randrange(3)}.0/24"])
+
+
 def toggle_endpoint_route(draft: Draft) -> None:
     """Divert a prefix to an address that nobody has, or lead it to the gateway."""
     name, interface = draft.choose_interface()
@@ -77,6 +83,7 @@ WEIGHTS = {
     move_endpoint: 3,
     renumber_endpoint: 4,
     toggle_second_address: 2,
+    toggle_subnets: 4,
     toggle_endpoint_route: 3,
     toggle_default_route: 3,
     toggle_trunk: 1,
