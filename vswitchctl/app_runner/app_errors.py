@@ -11,6 +11,8 @@ from oslo_config.cfg import ConfigSourceValueError
 
 from vswitchctl.app_runner.aliases import MissingPart
 from vswitchctl.app_runner.green import eventlet_names
+from vswitchctl.app_runner.launch import FETCH_RYU
+from vswitchctl.runtime import sandbox
 from vswitchctl.runtime.compiled_modules import LIBRARY_REMEDY, explain_other_python
 
 _RUNNER = (f"{Path(__file__).parent}/", "<frozen ", f"{Path(importlib.__file__).parent}/")
@@ -78,7 +80,8 @@ def _explain_failed_import(error: Exception) -> str:
 
 def _explain_missing_part(name: str) -> str:
     if name.startswith("ryu.app."):
-        return f"cannot find {name}; if it is a sample app, name a checkout of Ryu with --ryu-source"
+        place = " outside the sandbox" if sandbox.is_inside() else ""
+        return f"cannot find {name}; if it is one of Ryu's samples, fetch them{place} with: {FETCH_RYU}"
     return f"{name} is a part of Ryu that os-ken does not have; remove the import, or run Ryu itself"
 
 

@@ -3,9 +3,11 @@
 import socket
 from contextlib import suppress
 from io import BytesIO
-from typing import Any
+from typing import Any, cast
 
 import gevent
+
+from vswitchctl.features.controllers.hello import encode_hello, read_hello
 
 BUFFER_BYTES = 1 << 16
 
@@ -25,6 +27,13 @@ class BridgeConnection:
             return data
         self._received = BytesIO(self._socket.recv(BUFFER_BYTES))
         return self._received.read(size)
+
+    def peek_versions(self) -> set[int]:
+        """Return the versions in the bridge's hello, and leave an equal hello to be read. Raises OSError."""
+        versions = read_hello(cast(socket.socket, self))
+        if versions:
+            self._received = BytesIO(encode_hello(versions) + self._received.read())
+        return versions
 
     def sendall(self, data: bytes) -> None:
         """Queue data, which leaves as soon as the calling thread waits. Raises the error of earlier data."""

@@ -5,9 +5,14 @@ import os
 import re
 import sys
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import Final, NamedTuple, NoReturn
 
 from vswitchctl.runtime.process_name import process_name
+
+RYU_CHECKOUTS: Final = ("~/ryu", "/opt/ryu")
+"""Ryu's samples are found here without an option. Mininet's installer uses the first place."""
+
+FETCH_RYU: Final = "git clone --depth 1 https://github.com/faucetsdn/ryu ~/ryu"
 
 
 class Options(NamedTuple):

@@ -22,6 +22,7 @@ from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.link_timeouts import correct_link_timeouts
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
+from vswitchctl.app_runner.preferred_version import prefer_for_rest
 from vswitchctl.app_runner.readiness import report_if_asked
 from vswitchctl.app_runner.record.recorder import Recorder
 from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
@@ -69,17 +70,25 @@ def _run(manager: AppManager, options: Options) -> None:
     contexts = manager.create_contexts()
     manager.instantiate_apps(**contexts)
     check_values()
+    prefer_for_rest(manager.applications.values())
     cached_drops.clear_on_connection()
     if options.clear_tables:
         empty_tables.clear_on_first_connection()
     recorder.serve(served)
     web_server.serve(web_socket, contexts.values())
-    for address in served:
+    _announce(served, options)
+    report_if_asked(manager)
+    gevent.joinall([hub.spawn(listener.serve, raise_error=True) for listener in listeners], raise_error=True)
+
+
+def _announce(addresses: list[str], options: Options) -> None:
+    if sandbox.is_inside() and not options.bridges:  # Mininet's switches have no keys.
+        LOG.info("waiting for the bridges at %s", ", ".join(sorted(addresses)))
+        return
+    for address in addresses:
         if address.startswith("tcp:") and sandbox.warns_of_host():
             LOG.warning("warning: %s", LOCAL_PORT_WARNING)
         LOG.info("waiting for the bridges that have the key 'controller: %s'", address)
-    report_if_asked(manager)
-    gevent.joinall([hub.spawn(listener.serve, raise_error=True) for listener in listeners], raise_error=True)
 
 
 def _listen(options: Options) -> list[Listener]:

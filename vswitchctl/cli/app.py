@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,7 +13,13 @@ from vswitchctl.cli.common.output import note_line
 from vswitchctl.errors import UserError, VswitchctlError
 from vswitchctl.runtime import sandbox
 lazy from vswitchctl.api_client.client import Client
-lazy from vswitchctl.app_runner.launch import Options, become_manager, is_file_name, split_arguments
+lazy from vswitchctl.app_runner.launch import (
+    RYU_CHECKOUTS,
+    Options,
+    become_manager,
+    is_file_name,
+    split_arguments,
+)
 lazy from vswitchctl.daemon.launch import running_settings
 lazy from vswitchctl.model.document.controllers import controller_address
 
@@ -78,7 +85,11 @@ def run(
     ] = None,
     ryu_source: Annotated[
         Path | None,
-        typer.Option("--ryu-source", metavar="DIR", help="Find Ryu's sample apps in this checkout of Ryu."),
+        typer.Option(
+            "--ryu-source",
+            metavar="DIR",
+            help="Find Ryu's sample apps in this checkout of Ryu. Default: ~/ryu or /opt/ryu.",
+        ),
     ] = None,
     verbose: Annotated[bool, typer.Option("--verbose", help="Print debug messages too.")] = False,
     key: Annotated[str, _file_option("--key", "the controller's private key")] = "",
@@ -91,6 +102,7 @@ def run(
     the options that they register, and ryu-manager's options for logging, such as --log-file.
     """
     apps, settings = split_arguments(files)
+    apps = [_with_sample_as_module(app) for app in apps]
     _check_apps(apps)
     if user_flags is not None and not user_flags.is_file():
         raise UserError(f"{user_flags} is not a file", "give --user-flags the path of a Python file")
@@ -104,7 +116,7 @@ def run(
     tls_files = (key, certificate, switch_ca)
     address = _check_address(listen, tls_files)
     flags_file = str(user_flags.absolute()) if user_flags else ""
-    samples = str(_find_samples(ryu_source)) if ryu_source else ""
+    samples = str(_find_samples(ryu_source)) if ryu_source else _find_usual_samples()
     bridges, ovs_remote = _find_bridges(ctx)
     become_manager(
         Options(apps, settings, flags_file, samples, address, *tls_files, bridges, ovs_remote, clear_tables)
@@ -140,6 +152,15 @@ def _read_controllers(client: Client, host: str) -> dict[str, str]:
     return controllers
 
 
+def _with_sample_as_module(app: str) -> str:
+    """Handouts name a sample by its path in an installation of Ryu, which this computer may not have."""
+    sample = re.search(r"(?:^|/)ryu/app/(\w+)\.py$", app)
+    if sample is None or Path(app).exists():
+        return app
+    note_line(f"{app} does not exist, so ryu.app.{sample[1]} takes its place")
+    return f"ryu.app.{sample[1]}"
+
+
 def _check_apps(apps: list[str]) -> None:
     if not apps:
         raise UserError("no app is given", "name its Python file, or put its module before the options")
@@ -147,7 +168,7 @@ def _check_apps(apps: list[str]) -> None:
         is_module = all(part.isidentifier() for part in app.split(".")) and not is_file_name(app)
         if not is_module and not (is_file_name(app) and Path(app).is_file()):
             raise UserError(
-                f"{app} is not a Python file",
+                f"{app} is not a Python file" if Path(app).exists() else f"the file {app} does not exist",
                 "give the path of the app's file, or a module such as ryu.app.simple_switch_13",
             )
 
@@ -174,3 +195,8 @@ def _find_samples(checkout: Path) -> Path:
             f"{checkout} has no folder ryu/app", "give --ryu-source the top folder of Ryu's source"
         )
     return samples
+
+
+def _find_usual_samples() -> str:
+    folders = (os.path.expanduser(f"{checkout}/ryu/app") for checkout in RYU_CHECKOUTS)  # noqa: PTH111 - There may be no home.
+    return next(filter(os.path.isdir, folders), "")

@@ -15,6 +15,7 @@ from vswitchctl.cli import completion
 from vswitchctl.cli.commands import Commands
 from vswitchctl.cli.common.absence import report_absence
 from vswitchctl.cli.common.context import Invocation, invocation
+from vswitchctl.cli.common.mininet_names import explain_mininet_name
 from vswitchctl.cli.common.output import (
     print_document,
     report_error,
@@ -170,7 +171,7 @@ def run(arguments: list[str]) -> int:
         message = error.format_message().replace("Value error, ", "").rstrip(".")
         return _handle_error(UserError(message, _help_hint(error, arguments)), state)
     except VswitchctlError as error:
-        return _handle_error(error, state)
+        return _handle_error(explain_mininet_name(error, arguments), state)
     except BrokenPipeError:
         return _handle_broken_pipe()
     except OSError as error:

@@ -25,6 +25,7 @@ HOST_NAMESPACES: Final = (
 _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_OPEN_TREE = 428
 _SYS_PIDFD_OPEN = 434
+_SYS_PIDFD_GETFD = 438
 
 _AT_FDCWD = -100  # From linux/fcntl.h.
 _OPEN_TREE_CLONE = 1  # From linux/mount.h.
@@ -75,6 +76,11 @@ def pidfd_open(pid: int) -> int:
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _syscall("pidfd_open", _SYS_PIDFD_OPEN, pid, _NO_FLAGS)
+
+
+def pidfd_getfd(process: int, descriptor: int) -> int:
+    """Return a copy of a descriptor of the process with the pidfd `process`."""
+    return _syscall("pidfd_getfd", _SYS_PIDFD_GETFD, process, descriptor, _NO_FLAGS)
 
 
 def pidfd_send_signal(descriptor: int, signal_number: int) -> None:

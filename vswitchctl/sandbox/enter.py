@@ -20,6 +20,7 @@ from vswitchctl.runtime.sandbox import DIRECTORY
 from vswitchctl.sandbox.files import SPARE_HOME
 from vswitchctl.sandbox.private_tmp import as_seen_inside
 from vswitchctl.sandbox.programs import PROGRAMS
+from vswitchctl.sandbox.requirements import explain_short_buffer
 from vswitchctl.sandbox.session import Session
 from vswitchctl.sandbox.start import start_in_background
 
@@ -62,6 +63,7 @@ def run(name: str, command: list[str], ports: Iterable[int] = ()) -> int:
         for port in ports:
             url = f"http://127.0.0.1:{session.publish(port)}"
             sys.stderr.write(f"note: outside the sandbox, only you can reach its port {port}, at {url}\n")
+        sys.stderr.write(explain_short_buffer())
         start_in_background()
         code = _run_child(command)
     return code if code >= 0 else _SIGNAL_EXIT - code

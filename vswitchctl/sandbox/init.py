@@ -19,8 +19,10 @@ from vswitchctl.drivers import syscalls
 from vswitchctl.runtime.file_limit import raise_file_limit
 from vswitchctl.runtime.sandbox import DISPLAY_PREFIX, INNER_ADDRESS, MAX_MESSAGE_BYTES, OTHERS_REMAIN
 from vswitchctl.runtime.socket_peer import peer_uid
+from vswitchctl.sandbox.cgroups import mount_stand_ins
 from vswitchctl.sandbox.displays import Displays
 from vswitchctl.sandbox.files import mount_private_files
+from vswitchctl.sandbox.frr import prepare_frr
 from vswitchctl.sandbox.ports import HostPorts
 from vswitchctl.sandbox.private_tmp import PrivateTmp
 from vswitchctl.sandbox.programs import install_programs
@@ -60,7 +62,9 @@ def _create_namespaces() -> _Server:
     with socket.socket() as control:
         fcntl.ioctl(control, _SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", _IFF_UP))
     mount_private_files()
+    mount_stand_ins()
     copy_system_files()
+    prepare_frr()
     install_programs()
     server = _Server(ports, PrivateTmp())
     os.write(writing_end, b"1")

@@ -11,6 +11,7 @@ not survive the login shell of tmux.
 - `ethtool`: It keeps that offload off, although Mininet's `TCLink` turns it on.
 - `iperf`: The server reports a rate for Mininet's empty test connection, without which `iperf` at the prompt
   never returns on Debian 12.
+- `cgset` and the other programs for cgroups: They let `CPULimitedHost` start, and warn of its limits.
 - `xhost`: It ignores Mininet's request to open the display to root.
 - `controller`, `python`: If the host lacks them, they run `ovs-testcontroller` and `python3`. The first is a
   link, so its process has the name that `mn -c` kills.
@@ -29,6 +30,7 @@ from typing import Final
 
 from vswitchctl.drivers.syscalls import mount
 from vswitchctl.runtime.sandbox import STARTED
+from vswitchctl.sandbox.cgroups import CGROUP_PROGRAMS
 from vswitchctl.sandbox.files import keep_host_directory
 from vswitchctl.sandbox.wait import WAIT_COMMAND
 
@@ -76,6 +78,7 @@ def _compose_scripts(search_path: str) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each script. It finds the program that it stands for in `$original`."""
     bodies = dict.fromkeys(_SWITCH_CLIENTS, 'exec "$original" "$@"\n')
     bodies |= {script.name: script.read_text() for script in _SCRIPTS.iterdir()}
+    bodies |= dict.fromkeys(CGROUP_PROGRAMS, bodies["cgset"])
     for name, body in bodies.items():
         original = shutil.which(name, path=search_path) or ""
         if original or name in _ALWAYS_SUPPLIED:

@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers import send_buffer
 from vswitchctl.errors import UserError
 
 PACKAGED_INIT: Final = Path(sys.prefix, "bin/sandbox-init")
@@ -25,6 +26,14 @@ def require_tun() -> None:
             f"ask an administrator to run 'modprobe tun; chmod 666 {_TUN}', or to give the container that "
             "device",
         ) from error
+
+
+def explain_short_buffer() -> str:
+    """Return a warning if one full queue would drop the packets of a whole lab, and otherwise ''."""
+    if send_buffer.read_limit() >= send_buffer.SUFFICIENT_BYTES:
+        return ""
+    remedy = _sysctl_remedy(f"net.core.wmem_max={send_buffer.WANTED_BYTES}")
+    return f"warning: on this server, an overloaded link can drop the packets of the whole lab; {remedy}\n"
 
 
 def explain_refusal(error: OSError) -> UserError:

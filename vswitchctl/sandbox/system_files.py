@@ -16,7 +16,7 @@ from vswitchctl.sandbox.files import keep_host_directory
 
 _RESOLV_CONF: Final = Path("/etc/resolv.conf")
 
-_EMPTIED: Final = ("/var/log", "/var/lib/dhcp", "/var/lib/misc")
+_EMPTIED: Final = ("/var/log", "/var/lib/dhcp", "/var/lib/frr", "/var/lib/misc")
 """The host's logs and leases do not concern a lab. dnsmasq keeps its leases in the last directory."""
 
 _LEASE_FILES: Final = ("/var/lib/dhcp/dhcpd.leases", "/var/lib/dhcp/dhcpd6.leases")

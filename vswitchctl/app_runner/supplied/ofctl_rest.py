@@ -9,6 +9,7 @@ import inspect
 import json
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, ClassVar
 
@@ -88,6 +89,21 @@ _MORE_REPLIES = ofproto_v1_3.OFPMPF_REPLY_MORE
 """The flag has the same value in all versions."""
 
 
+@dataclass(eq=False)
+class _Question:
+    """In `waiters`, the `ofctl` modules enter an event and a list for the replies, by transaction ID."""
+
+    dpid: int
+    waiters: dict[int, Any] = field(default_factory=dict)
+    has_ended: bool = False
+    refusal: str = ""
+
+    def end(self, xid: int) -> None:
+        done, _ = self.waiters.pop(xid)
+        self.has_ended = True
+        done.set()
+
+
 class RestStatsApi(OSKenApp):  # type: ignore[misc]
     OFP_VERSIONS = tuple(_LIBRARIES)
     _CONTEXTS: ClassVar = {"dpset": DPSet, "wsgi": WSGIApplication}
@@ -95,9 +111,29 @@ class RestStatsApi(OSKenApp):  # type: ignore[misc]
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.dpset = kwargs["dpset"]
-        # By datapath ID and transaction ID, the `ofctl` modules enter an event and a list for the replies.
-        self.waiters: dict[int, dict[int, Any]] = {}
-        kwargs["wsgi"].register(StatsController, {"dpset": self.dpset, "waiters": self.waiters})
+        self._questions: list[_Question] = []
+        kwargs["wsgi"].register(StatsController, {"dpset": self.dpset, "ask": self._ask})
+
+    def _ask(self, reader: Callable[..., Any], bridge: Any, *arguments: Any, **numbers: str) -> Any:
+        """Call a reader of os-ken, which would return an empty list after a refusal or a timeout."""
+        question = _Question(bridge.id)
+        self._questions.append(question)
+        try:
+            result = reader(bridge, {bridge.id: question.waiters}, *arguments, **numbers)
+        finally:
+            self._questions.remove(question)
+        if question.refusal:
+            reason = f"the bridge, which speaks {_name_version(bridge)}, has refused: {question.refusal}"
+            raise _Refusal(HTTPStatus.BAD_GATEWAY, reason)
+        if not question.has_ended:
+            raise _Refusal(HTTPStatus.GATEWAY_TIMEOUT, "the bridge has not answered in time; try again")
+        return result
+
+    def _find_question(self, message: Any) -> _Question | None:
+        for question in self._questions:
+            if question.dpid == message.datapath.id and message.xid in question.waiters:
+                return question
+        return None
 
     @set_ev_cls(list(_MULTIPART_REPLIES), MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
     def _on_part(self, event: Any) -> None:
@@ -108,14 +144,11 @@ class RestStatsApi(OSKenApp):  # type: ignore[misc]
         self._deliver(event.msg, last=True)
 
     def _deliver(self, reply: Any, *, last: bool) -> None:
-        requests = self.waiters.get(reply.datapath.id, {})
-        if reply.xid not in requests:
-            return
-        done, replies = requests[reply.xid]
-        replies.append(reply)
-        if last:
-            del requests[reply.xid]
-            done.set()
+        if question := self._find_question(reply):
+            _, replies = question.waiters[reply.xid]
+            replies.append(reply)
+            if last:
+                question.end(reply.xid)
 
     @set_ev_cls(ofp_event.EventOFPErrorMsg, MAIN_DISPATCHER)  # type: ignore[untyped-decorator]
     def _on_error(self, event: Any) -> None:
@@ -129,6 +162,9 @@ class RestStatsApi(OSKenApp):  # type: ignore[misc]
         self.logger.warning(
             "warning: the bridge with the dpid %s refused a message: %s", error.datapath.id, reason
         )
+        if question := self._find_question(error):
+            question.refusal = reason
+            question.end(error.xid)
 
 
 class _Refusal(Exception):
@@ -159,7 +195,7 @@ class StatsController(ControllerBase):
         bridge = self._find_bridge(dpid)
         if kind == "flowdesc" and bridge.ofproto is not ofproto_v1_5:
             kind = "flow"  # Before OpenFlow 1.5, the statistics of a flow include its description.
-        return _find_function(bridge, _FLOW_READERS[kind])(bridge, self.data["waiters"], _parse_body(request))
+        return self.data["ask"](_find_function(bridge, _FLOW_READERS[kind]), bridge, _parse_body(request))
 
     @route("stats", "/stats/{kind}/{dpid}", ["GET"], {"kind": "|".join(_READERS)})
     @route("stats", "/stats/{kind}/{dpid}/{first}", ["GET"], {"kind": "|".join(_READERS)})
@@ -171,7 +207,7 @@ class StatsController(ControllerBase):
         # A reader's parameters are the bridge, the waiters, its numbers if it has any, and then `to_user`.
         names = [name for name in inspect.signature(reader).parameters if name != "to_user"][2:]
         numbers = {name: text for name, text in zip(names, (first, second), strict=False) if text != "ALL"}
-        return reader(bridge, self.data["waiters"], **numbers)
+        return self.data["ask"](reader, bridge, **numbers)
 
     @route("stats", "/stats/{kind}entry/{command}", ["POST"], {"kind": "|".join(_COMMAND_PREFIXES)})
     def change_entry(self, request: Any, kind: str, command: str) -> None:
@@ -263,7 +299,7 @@ def _check_notation(bridge: Any, flow: dict[str, Any]) -> None:
         raise _Refusal(
             HTTPStatus.BAD_REQUEST,
             f"the bridge speaks {_name_version(bridge)}, whose flows have '{right}' instead of '{wrong}'; "
-            "change the flow, or choose the version with the bridge's key 'protocols'",
+            "change the flow, or choose another version with the bridge's 'protocols'",
         )
 
 

@@ -17,11 +17,18 @@ from typing import Literal
 
 import vswitchctl
 from vswitchctl.cluster.daemons.ports import is_absent
+from vswitchctl.drivers import send_buffer
 from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.conntrack.helper_modules import missing_helper_modules
 from vswitchctl.drivers.netlink.neighbours import read_cache_limit
 from vswitchctl.model.identifiers import split_socket_address
-from vswitchctl.model.state.host_facts import NEIGHBOUR_LIMIT, TERMINAL_LIMIT, FileFact, KernelFacts
+from vswitchctl.model.state.host_facts import (
+    BUFFER_LIMIT,
+    NEIGHBOUR_LIMIT,
+    TERMINAL_LIMIT,
+    FileFact,
+    KernelFacts,
+)
 from vswitchctl.runtime import sandbox
 from vswitchctl.runtime.differences import without_none
 from vswitchctl.settings import Settings
@@ -119,7 +126,11 @@ def _read_sysctls() -> dict[str, str]:
 
 
 def _read_shared_limits() -> dict[str, int]:
-    return {NEIGHBOUR_LIMIT: read_cache_limit(), TERMINAL_LIMIT: int(_read_sysctl(TERMINAL_LIMIT) or 0)}
+    return {
+        NEIGHBOUR_LIMIT: read_cache_limit(),
+        TERMINAL_LIMIT: int(_read_sysctl(TERMINAL_LIMIT) or 0),
+        BUFFER_LIMIT: send_buffer.read_limit(),
+    }
 
 
 def _read_sysctl(name: str) -> str | None:

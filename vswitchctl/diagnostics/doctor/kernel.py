@@ -6,9 +6,16 @@ from functools import partial
 
 from vswitchctl.diagnostics.doctor.switch import check_connection_table
 from vswitchctl.drivers.capabilities import NETWORK_CAPABILITIES
+from vswitchctl.drivers.send_buffer import SUFFICIENT_BYTES
 from vswitchctl.model.concerns import concerning
 from vswitchctl.model.faults import Fault
-from vswitchctl.model.state.host_facts import NEIGHBOUR_LIMIT, TERMINAL_LIMIT, HostFacts, KernelFacts
+from vswitchctl.model.state.host_facts import (
+    BUFFER_LIMIT,
+    NEIGHBOUR_LIMIT,
+    TERMINAL_LIMIT,
+    HostFacts,
+    KernelFacts,
+)
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.health import Health
 from vswitchctl.shell_words import shell_command
@@ -23,8 +30,8 @@ RP_FILTER_STRICT = "1"
 The kernel then drops a packet if the route back to its source uses another device.
 """
 
-LIMITS_FOR_LABS = {NEIGHBOUR_LIMIT: 16384, TERMINAL_LIMIT: 20000}
-"""Mininet raises the limits to these values if it runs as the host's root (mininet.util.fixLimits)."""
+LIMITS_FOR_LABS = {NEIGHBOUR_LIMIT: 16384, TERMINAL_LIMIT: 20000, BUFFER_LIMIT: SUFFICIENT_BYTES}
+"""Mininet sets the first two limits if it runs as the host's root (mininet.util.fixLimits)."""
 
 _fault = partial(Fault, area="kernel")
 
@@ -164,7 +171,7 @@ def _check_shared_limits(kernel: KernelFacts) -> Iterator[Fault]:
         yield _fault(
             check="sandboxes",
             severity=Health.DEGRADED,
-            reason=f"large labs can exhaust limits that all sandboxes share with the host: {values}",
+            reason=f"large labs or long queues can exhaust the host's limits for sandboxes: {values}",
             remedy=f"install the package, or let an administrator run '{shell_command('sysctl', *settings)}' "
             "and save that in /etc/sysctl.d",
             concern=concerning("sandboxes", *low),

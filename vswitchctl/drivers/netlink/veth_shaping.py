@@ -7,7 +7,7 @@ from typing import Final
 from vswitchctl.drivers.netlink import shaping
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.state.changes import Change
-from vswitchctl.model.state.resources import ROOT, VethEnd
+from vswitchctl.model.state.resources import VethEnd
 from vswitchctl.model.state.shaping import DAMAGED, NO_NETEM
 
 _PART: Final = "the queueing disciplines"
@@ -44,8 +44,7 @@ class VethShaper:
             if before is not None:
                 batch.add(change, shaping.delete_root(index), {errno.ENOENT}, _PART)
             requests += shaping.create_root(index)
-        at_bridge = end.namespace == ROOT
-        requests += shaping.set_values(index, wanted, end.mtu, netem=self._has_netem, at_bridge=at_bridge)
+        requests += shaping.set_values(index, wanted, end.mtu, netem=self._has_netem)
         requests += shaping.set_filters(index, kept, wanted)
         for request in requests:
             batch.add(change, request, part=_PART)

@@ -1,11 +1,16 @@
-"""End the hold of a link that no longer exists, so that a later link of the same name does not inherit it."""
+"""Create the background workers for links."""
 
-from vswitchctl.reconcile.feature_hooks import RuntimeContext, RuntimeHooks
+from collections.abc import Iterator
+
+from vswitchctl.features.links.switch_buffer import SwitchBuffer
+from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.workers import DatabaseWorker
 
 
-def create_workers(context: RuntimeContext) -> list[DatabaseWorker]:
-    return [DatabaseWorker("removal of obsolete link holds", context.store.end_obsolete_holds)]
+def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
+    # A later link of the same name must not inherit the hold of one that no longer exists.
+    yield DatabaseWorker("removal of obsolete link holds", context.store.end_obsolete_holds)
+    yield SwitchBuffer(context.loop, context.appctl)
 
 
 HOOKS = RuntimeHooks(workers=create_workers)

@@ -10,9 +10,8 @@ Rejected mechanisms
 -------------------
 `tests/dataplane/test_mechanisms.py` shows these faults with real packets:
 
-- Queues on the userspace datapath. It sends the frames of all ports through one socket, so frames that wait
-  in one queue fill the buffer for all tenants. Nor does the number from `set_queue` reach the device, so
-  every frame takes the default queue.
+- Queues on the userspace datapath. The number from `set_queue` does not reach the device, so every frame
+  takes the default queue. Waiting frames also fill one buffer for all tenants (`drivers/send_buffer.py`).
 - Ingress policing. The userspace datapath reads a frame before the kernel polices it. On the kernel datapath,
   policing works like a meter, but its drops would appear in no counter that vswitchctl shows.
 

@@ -33,6 +33,9 @@ LOCAL_PORT_WARNING: Final = "any local user could take this TCP port, and thereb
 NO_CONTROLLER: Final = "no-controller"
 """The condition of the fault of a bridge that is not connected to its controller."""
 
+NO_ADDRESS: Final = "none"
+"""Stands for the controller of a switch without one, so that a trace takes its flows as a user's."""
+
 _SOCKET_PATH: Final = re.compile(r"(/[\w.@+-]+)+", re.ASCII)
 
 

@@ -156,6 +156,7 @@ class CertificateFact:
 
 NEIGHBOUR_LIMIT = "net.ipv4.neigh.default.gc_thresh3"
 TERMINAL_LIMIT = "kernel.pty.max"
+BUFFER_LIMIT = "net.core.wmem_max"
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,7 +169,7 @@ class KernelFacts:
     - `now` is the current time, and `built` is the modification time of the program, both in seconds since
       1970. The clock is wrong if `now` is earlier than `built`.
     - `sysctls` maps sysctl names to their values.
-    - `shared_limits` has the sysctls that limit all sandboxes together, if there are any sandboxes.
+    - `shared_limits` has the sysctls that limit sandboxes, if there are any sandboxes.
     - `connections` is the current and the maximum size of the kernel's conntrack table.
     """
 

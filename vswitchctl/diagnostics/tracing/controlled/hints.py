@@ -44,7 +44,7 @@ def list_hints(hosts: Hosts, walk: Walk, shown: Sequence[int], *, arrives: bool)
     numbers = [number for number in shown if number in walk.controlled]
     lookups = [number for number in numbers if walk.controlled[number].table != PACKET_OUT]
     if any(_has_ignored_queue(hosts, walk.controlled[number]) for number in numbers):
-        yield "the userspace datapath ignores the queue"
+        yield "set_queue has no effect, because the userspace datapath ignores the queue"
     named = set[Lines]()
     for number in lookups:
         step = walk.controlled[number]

@@ -19,7 +19,8 @@ from vswitchctl.diagnostics.tracing.losses import Losses
 from vswitchctl.diagnostics.tracing.packet import Packet, address_of
 from vswitchctl.diagnostics.tracing.stages.packet_words import describe_packet
 from vswitchctl.diagnostics.tracing.walk import Ending, Stop, Walk
-from vswitchctl.model.document.controllers import NO_CONTROLLER
+from vswitchctl.model.document.controllers import NO_ADDRESS, NO_CONTROLLER
+from vswitchctl.model.views.health import HealthView
 from vswitchctl.model.views.trace import Hop
 from vswitchctl.pipeline.foreign_descriptions import foreign_action_words, foreign_match_words
 from vswitchctl.pipeline.trace_text import TraceStep
@@ -96,15 +97,26 @@ def judge_stops(
         return Decision("dropped", loss.sentence, loss.step, loss)
     decision = _describe_stop(hosts, walk, stop)
     causes = list_blocked_ports(hosts, walk, stop.step)
-    return decision._replace(sentence="; ".join([decision.sentence, *causes]))
+    sentence = "; ".join([decision.sentence, *causes])
+    if fault := _find_disconnection(hosts, walk.steps[stop.step].bridge):
+        sentence = f"{fault.reason}; {sentence}. {fault.remedy}"
+    return decision._replace(sentence=sentence)
+
+
+def _find_disconnection(hosts: Hosts, bridge: str) -> HealthView | None:
+    for fault in hosts.faults_at(bridge).all:
+        if fault.condition == NO_CONTROLLER and fault.name == bridge:
+            return fault
+    return None
 
 
 def _describe_controller(hosts: Hosts, walk: Walk, stop: Stop) -> str:
     """Continue a sentence that ends with the controller."""
     bridge = walk.steps[stop.step].bridge
-    for fault in hosts.faults_at(bridge).all:
-        if fault.condition == NO_CONTROLLER and fault.name == bridge:
-            return f", but {fault.reason}. {fault.remedy}"
+    if _find_disconnection(hosts, bridge):
+        return " in vain"
+    if hosts.names.bridge(bridge).controller == NO_ADDRESS:
+        return ", but it has none"
     troubles = "".join(f"; {trouble}" for trouble in _list_troubles(hosts, bridge))
     if packet_in := walk.packet_ins.get(stop.step):
         outcome = describe_outcome(packet_in, is_busy=hosts.apps.state(bridge).is_busy)

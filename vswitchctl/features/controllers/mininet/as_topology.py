@@ -12,6 +12,7 @@ from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.drivers.netlink.parse import Link as Device
 from vswitchctl.drivers.netlink.whole_stack import Stack
 from vswitchctl.features.controllers.mininet.observe import Host, Switch
+from vswitchctl.model.document.controllers import NO_ADDRESS
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.links import Link, link_id
 from vswitchctl.model.document.networks import Network
@@ -25,9 +26,6 @@ from vswitchctl.topology.queries.endpoint_routes import ObservedRoute
 NAME: Final = "mn"
 """The name of the topology, and of its only tenant and network."""
 
-NO_ADDRESS: Final = "none"
-"""Stands for the controller of a switch that has none, so that a trace takes its flows as a user's."""
-
 
 def describe_lab(switches: Mapping[str, Switch], root: Stack, hosts: Sequence[Host], host: str) -> HostNames:
     """Leave out each port that leads neither to a host nor to a switch, so that a trace ends there."""
@@ -39,7 +37,7 @@ def describe_lab(switches: Mapping[str, Switch], root: Stack, hosts: Sequence[Ho
     nodes: dict[str, Node] = {node.name: _describe_host(node, linked_ends) for node in hosts}
     bridges = {}
     for name, switch in switches.items():
-        controller = next(iter(switch.controllers), NO_ADDRESS)
+        controller = switch.controllers[0].address if switch.controllers else NO_ADDRESS
         nodes[name] = Bridge.model_construct(kind="bridge", controller=controller, network=NAME)
         bridges[name] = OvsBridgeSpec(
             Owner(NAME, Section.NODES.id(name)), switch.datapath, controller=controller

@@ -1,11 +1,10 @@
 """Answer a trace or a flow query with the usual services, but from the lab that Mininet runs now."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from pathlib import Path
-from typing import Final, cast
+from typing import cast
 
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.diagnostics.flows.service import FlowService
@@ -17,15 +16,18 @@ from vswitchctl.drivers.openflow.visitor import Visitor
 from vswitchctl.drivers.unixctl import Unixctl
 from vswitchctl.errors import UserError
 from vswitchctl.features.controllers.mininet.as_topology import NAME, describe_lab, list_caveats
-from vswitchctl.features.controllers.mininet.observe import Host, Switch, read_hosts, read_switches
-from vswitchctl.features.controllers.socket_tables import is_listening
+from vswitchctl.features.controllers.mininet.faults import list_disconnected
+from vswitchctl.features.controllers.mininet.observe import (
+    RUN_DIRECTORY,
+    Host,
+    Switch,
+    read_hosts,
+    read_switches,
+)
 from vswitchctl.intent.full_replica import Database
-from vswitchctl.model.document.controllers import NO_CONTROLLER
-from vswitchctl.model.faults import Fault
 from vswitchctl.model.identifiers import split_qualified_name
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import DesiredState, OvsState
-from vswitchctl.model.views.health import Health, HealthView
 from vswitchctl.model.views.trace import TraceRequest, TraceView
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
@@ -33,9 +35,6 @@ from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.runtime import sandbox
 from vswitchctl.topology.resolved.endpoints import list_endpoints
 from vswitchctl.topology.resolved.lookup import named_nodes
-
-_RUN_DIRECTORY: Final = Path("/run/openvswitch")
-"""Mininet's ovs-vsctl looks here, and a sandbox links it to its own Open vSwitch."""
 
 
 class _StandIn:
@@ -73,7 +72,7 @@ class Lab:
         self._root = read_stack()
         self._hosts = hosts
         self.names = describe_lab(switches, self._root, self._hosts, host)
-        visitor = Visitor(_RUN_DIRECTORY, {name: switch.dpid for name, switch in switches.items()})
+        visitor = Visitor(RUN_DIRECTORY, {name: switch.dpid for name, switch in switches.items()})
         self._loop = cast(LoopHandle, _StandIn(self.names, visitor))
 
     @cached_property
@@ -88,8 +87,8 @@ class Lab:
         self._refuse_unclear_hosts(request)
         caveats = {NAME: list(list_caveats(self._switches, self._root, self._hosts, request.size))}
         flows = _LabFlows(replace(self.names, caveats=caveats), self._loop)
-        faults = tuple(self._list_faults())
-        service = TraceService(flows, self._loop, Unixctl(_RUN_DIRECTORY), health=lambda _: faults)
+        faults = tuple(fault.as_health() for fault in list_disconnected(self._switches))
+        service = TraceService(flows, self._loop, Unixctl(RUN_DIRECTORY), health=lambda _: faults)
         with naming_namespaces({host.name: host.namespace for host in self._hosts}):
             return service.trace(request).view
 
@@ -107,30 +106,12 @@ class Lab:
                     "trace between hosts that are linked to such a switch",
                 )
 
-    def _list_faults(self) -> Iterator[HealthView]:
-        for name, switch in self._switches.items():
-            if any(map(_may_listen, switch.controllers)):
-                continue
-            reason = f"bridge {name} has no controller"
-            if switch.controllers:
-                reason = f"no controller listens at {' or '.join(switch.controllers)}"
-            remedy = "Start one, for example with: vswitchctl app run APP.py"
-            fault = Fault(Health.DEGRADED, reason, remedy, kind="switch", name=name, condition=NO_CONTROLLER)
-            yield fault.as_health()
-
-
-def _may_listen(address: str) -> bool:
-    try:
-        return not address.startswith("tcp:127.0.0.1:") or is_listening(address)
-    except ValueError:  # Open vSwitch stores any text as a target.
-        return False
-
 
 def find_lab(host: str, read_intent: Callable[[], Intent], *names: str | None) -> Lab | None:
     """Return the lab of a sandbox if it has one of these nodes, or else if no topology is applied."""
     if not sandbox.is_inside():
         return None
-    switches = read_switches(f"unix:{_RUN_DIRECTORY}/db.sock")
+    switches = read_switches()
     hosts = read_hosts()
     if not switches and not hosts:
         return None
