@@ -9,5 +9,7 @@ A plan takes its parts from these places:
 - `declared/` compares the two files, and `traffic/` the traffic that they allow.
 - `features/conntrack/plan.py` lists the open connections that the change would cut.
 
+`comparison.py` makes the part of a plan that needs no site.
+
 docs/design/write-path.md explains how a change is stored.
 """

@@ -34,6 +34,7 @@ SECTIONS: Final = {
     },
     "Work with topology files": {
         "validate": "validate",
+        "compare": "compare",
         "export": "export",
         "graph": "graph",
         "convert": "convert",

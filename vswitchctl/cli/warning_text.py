@@ -9,11 +9,11 @@ from vswitchctl.model.warning_kinds import NOTE_CODES, group_by_kind, one_line, 
 lazy from vswitchctl.model.views.document_findings import DocumentFindingView
 lazy from vswitchctl.model.views.plan import PlanView
 lazy from vswitchctl.model.views.status import StatusView
-lazy from vswitchctl.model.views.warnings import WarningView
+lazy from vswitchctl.model.views.warnings import WarningView, WithWarnings
 lazy from vswitchctl.topology.document import Finding
 
 
-def new_warnings(view: PlanView, document: object = None, *, verbose: bool = False) -> list[str]:
+def new_warnings(view: WithWarnings, document: object = None, *, verbose: bool = False) -> list[str]:
     """Return a plan's warnings, except those that were printed while the file (`document`) was loaded."""
     texts = []
     for warning in view.warning_details:
@@ -24,7 +24,7 @@ def new_warnings(view: PlanView, document: object = None, *, verbose: bool = Fal
     return _lines(texts, lambda warning: (warning.code, _kind(warning)), verbose)
 
 
-def plan_notes(view: PlanView) -> list[str]:
+def plan_notes(view: WithWarnings) -> list[str]:
     return [warning.message for warning in view.warning_details if warning.code in NOTE_CODES]
 
 

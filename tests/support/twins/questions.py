@@ -218,8 +218,8 @@ NOT_ASKED = {
     ),
     "it does not read the site": (
         "init", "convert", "schema", "import hosts", "import graph", "import mininet", "completion",
-        "version", "help", "POST /topologies:read", "GET /topologies:schema", "GET /topologies:starter",
-        "GET /caller", "GET /openapi.json",
+        "compare", "version", "help", "POST /topologies:read", "GET /topologies:schema",
+        "GET /topologies:starter", "GET /caller", "GET /openapi.json",
     ),
     "it runs a program or a lab": (
         "up", "down", "restart", "run", "service install", "service uninstall", "sandbox", "ui", "exec",
