@@ -21,7 +21,7 @@ _WARNING: Final = (
 
 
 def mount_stand_ins() -> None:
-    """Mininet 2.3.0 looks for these two names of sources in /proc/mounts (mountCgroups in util.py)."""
+    """Mininet 2.3.0 looks for these two names of sources in /proc/mounts (mininet.util.mountCgroups)."""
     if _ROOT.is_dir():
         mount("cgroup", str(_ROOT), "tmpfs", "mode=755")
         (_ROOT / "cpuset").mkdir()

@@ -42,10 +42,9 @@ class SwitchBuffer(PassWorker):
         except FileNotFoundError, ProcessLookupError:  # The switch is restarting.
             return _LONGEST_PAUSE
         except OSError as error:
-            reason = f"cannot enlarge the send buffer of ovs-vswitchd: {error}"
             if sandbox.is_inside():  # Its labs make queues without a delay, which need the buffer.
-                raise ApplyError(reason) from error
-            LOG.info("%s", reason)
+                raise ApplyError(f"cannot enlarge the send buffer of ovs-vswitchd: {error}") from error
+            LOG.info("cannot enlarge the send buffer of ovs-vswitchd: %s", error)
             return None
         waited = time.monotonic() - self._since
         return min(max(_SHORTEST_PAUSE, waited / 20), _LONGEST_PAUSE)
