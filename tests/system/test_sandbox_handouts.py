@@ -12,6 +12,7 @@ pytestmark = pytest.mark.userspace_only
 
 LISTENS = "listens() { timeout 60 sh -c \"until ss -ltn | grep -q ':$1 '; do sleep 0.1; done\"; }\n"
 CURL = "curl --silent --noproxy '*'"
+AWAIT_SWITCH = f'timeout 30 sh -c "until {CURL} localhost:8080/stats/switches | grep 1; do sleep 0.1; done"'
 
 OVERLOAD = """
 import json, re, time
@@ -51,9 +52,9 @@ net.stop()
 """
 
 OSPF = """
-ip link add a type veth peer name b
-for router in a:1 b:2; do
-    name=${router%:*} number=${router#*:}
+ip link add r1 type veth peer name r2
+for number in 1 2; do
+    name=r$number
     ip netns add $name
     ip link set $name netns $name up
     ip -n $name address add 10.0.0.$number/24 dev $name
@@ -66,8 +67,8 @@ for router in a:1 b:2; do
         'router ospf' 'network 10.0.0.0/8 area 0' >>/etc/frr/$name/frr.conf
     ip netns exec $name /usr/lib/frr/frrinit.sh start $name
 done
-timeout 90 sh -c 'until ip netns exec a ping -c 1 -W 1 10.1.0.2 2>/dev/null; do sleep 0.5; done'
-vtysh -N a -c 'show ip ospf neighbor'
+timeout 90 sh -c 'until ip netns exec r1 ping -c 1 -W 1 10.1.0.2 2>/dev/null; do sleep 0.5; done'
+vtysh -N r1 -c 'show ip ospf neighbor'
 """
 
 
@@ -105,7 +106,8 @@ def test_a_full_queue_reaches_its_length_and_spares_another_switch(user: User) -
         (
             "ryu-manager ryu.app.simple_switch >app.log 2>&1 & listens 6653",
             "--controller remote --switch ovs,protocols=OpenFlow13",
-            "the versions of OpenFlow differ: the bridge allows only OpenFlow13, and the controller speaks OpenFlow10",
+            "the versions of OpenFlow differ: the bridge allows only OpenFlow13, "
+            "and the controller speaks OpenFlow10",
         ),
     ],
     ids=["not started", "other port", "other version"],
@@ -137,7 +139,7 @@ def test_ofctl_rest_takes_the_flows_of_a_handout_and_status_knows_the_lab(user: 
         user,
         "ryu-manager /usr/lib/python3/dist-packages/ryu/app/ofctl_rest.py >app.log 2>&1 & listens 8080",
         "--controller remote --wait",
-        f"until {CURL} localhost:8080/stats/switches | grep -q 1; do sleep 0.1; done",
+        AWAIT_SWITCH,
         "vswitchctl status",
         add_flow(1),
         add_flow(2),
@@ -163,7 +165,7 @@ def test_ofctl_rest_serves_a_switch_without_its_preferred_version(user: User) ->
         user,
         "ryu-manager ryu.app.ofctl_rest >app.log 2>&1 & listens 8080",
         "--controller remote --switch ovs,protocols=OpenFlow14 --wait",
-        f'timeout 30 sh -c "until {CURL} localhost:8080/stats/switches | grep 1; do sleep 0.1; done"',
+        AWAIT_SWITCH,
     )
     assert switches == "[1]"
 
@@ -178,8 +180,8 @@ def test_a_sample_of_ryu_is_found_where_the_printed_command_puts_it(user: User) 
 
 
 def test_the_database_listens_for_a_manager(user: User) -> None:
-    script = f"{LISTENS}sudo ovs-vsctl set-manager ptcp:6632; listens 6632; ovsdb-client list-dbs tcp:127.0.0.1:6632"
-    assert "Open_vSwitch" in user.in_sandbox(script)
+    script = "sudo ovs-vsctl set-manager ptcp:6632; listens 6632; ovsdb-client list-dbs tcp:127.0.0.1:6632"
+    assert "Open_vSwitch" in user.in_sandbox(LISTENS + script)
 
 
 def test_hosts_for_cpu_limits_start_and_only_a_limit_warns(user: User) -> None:

@@ -9,11 +9,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NoReturn
 
-from os_ken.controller.controller import datapath_connection_factory
 from os_ken.lib import hub
 
 from vswitchctl.app_runner.connection import BridgeConnection
 from vswitchctl.app_runner.launch import Options
+from vswitchctl.app_runner.preferred_version import ServeBridge
 from vswitchctl.errors import UserError
 from vswitchctl.model.document.controllers import UNIX
 from vswitchctl.model.document.ovsdb_addresses import parse_server_address
@@ -33,12 +33,12 @@ class Listener:
                 f"cannot listen on {address}: {error}", "check --listen and the files for TLS"
             ) from error
 
-    def serve(self) -> NoReturn:
+    def serve(self, service: ServeBridge) -> NoReturn:
         while True:
             connection, address = self._socket.accept()
-            hub.spawn(self._serve_bridge, connection, address)
+            hub.spawn(self._serve_bridge, service, connection, address)
 
-    def _serve_bridge(self, connection: Any, address: Any) -> None:
+    def _serve_bridge(self, service: ServeBridge, connection: Any, address: Any) -> None:
         if connection.family == socket.AF_UNIX:
             address = (self._socket.getsockname(), 0)
         if self._tls is not None:
@@ -47,7 +47,7 @@ class Listener:
             except OSError as error:
                 LOG.warning("refused a connection from %s: %s", address[0], error)
                 return
-        datapath_connection_factory(BridgeConnection(connection), address)
+        service(BridgeConnection(connection), address)
 
 
 def _tls_context(options: Options) -> ssl.SSLContext:

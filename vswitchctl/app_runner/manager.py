@@ -22,7 +22,7 @@ from vswitchctl.app_runner.launch import Options, default_address
 from vswitchctl.app_runner.link_timeouts import correct_link_timeouts
 from vswitchctl.app_runner.listener import Listener
 from vswitchctl.app_runner.loading import Loader, load_apps
-from vswitchctl.app_runner.preferred_version import prefer_for_rest
+from vswitchctl.app_runner.preferred_version import choose_service
 from vswitchctl.app_runner.readiness import report_if_asked
 from vswitchctl.app_runner.record.recorder import Recorder
 from vswitchctl.app_runner.settings import Settings, check_values, read_tcp_address, start_logging
@@ -70,7 +70,6 @@ def _run(manager: AppManager, options: Options) -> None:
     contexts = manager.create_contexts()
     manager.instantiate_apps(**contexts)
     check_values()
-    prefer_for_rest(manager.applications.values())
     cached_drops.clear_on_connection()
     if options.clear_tables:
         empty_tables.clear_on_first_connection()
@@ -78,7 +77,9 @@ def _run(manager: AppManager, options: Options) -> None:
     web_server.serve(web_socket, contexts.values())
     _announce(served, options)
     report_if_asked(manager)
-    gevent.joinall([hub.spawn(listener.serve, raise_error=True) for listener in listeners], raise_error=True)
+    service = choose_service(manager.applications.values())
+    threads = [hub.spawn(listener.serve, service, raise_error=True) for listener in listeners]
+    gevent.joinall(threads, raise_error=True)
 
 
 def _announce(addresses: list[str], options: Options) -> None:

@@ -50,7 +50,9 @@ def _replace_run() -> None:
     os.close(host_run)
     DIRECTORY.mkdir()
     Path("/run/lock").mkdir()
-    Path("/run/openvswitch").symlink_to("vswitchctl/ovs")  # ovs-vsctl and ovs-ofctl look there.
+    # Open vSwitch's programs look here, and ovs-testcontroller may start before the switch does.
+    Path("/run/vswitchctl/ovs").mkdir(parents=True)
+    Path("/run/openvswitch").symlink_to("vswitchctl/ovs")
 
 
 def _hide_app_sockets() -> None:
