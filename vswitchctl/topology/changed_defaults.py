@@ -4,6 +4,7 @@ This is the only code that knows a former default. See docs/design/topology-keys
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from ipaddress import ip_network
 from operator import eq
 from typing import Any, Final, NamedTuple
 
@@ -15,6 +16,7 @@ from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.free_addresses import free_addresses
+from vswitchctl.topology.queries.own_prefixes import division_of
 from vswitchctl.topology.queries.way_out import bridged_networks, networks_leading_to, networks_with_way_out
 from vswitchctl.topology.upgrade_keys import value_at
 
@@ -85,6 +87,15 @@ def _has_same_mtu(before: Topology, after: Topology, key: UpgradeKey) -> bool:
     return name in after.networks and after.networks[name].mtu == before.networks[name].mtu
 
 
+def _keep_subnets_whole(topology: Topology) -> Iterator[Addition]:
+    """Find the subnets that would be divided, although several interfaces may have addresses in one /64."""
+    for name, network in topology.networks.items():
+        divided = map(ip_network, filter(division_of(network).divides, network.subnets))
+        ranges = [f"{subnet[0]}-{subnet[-1]}" for subnet in divided]
+        if ranges:
+            yield ("networks", name, "range"), [*network.range, *ranges]
+
+
 CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "dns-forwarding": ChangedDefault(
         _forward_dns,
@@ -108,6 +119,12 @@ CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "local-mtu": ChangedDefault(
         _keep_local_mtus, key="local_mtu: true", exposure="", loss="", outlasts=_has_same_mtu
     ),
+    "own-prefixes": ChangedDefault(
+        _keep_subnets_whole,
+        key="range: SUBNET",
+        exposure="",
+        loss="each interface may now use any address in a /64 of its own in these networks: {names}",
+    ),
 }
 """The database stores the names, so they must not change."""
 
@@ -123,7 +140,16 @@ def find_upgrade_keys(topology: Topology) -> UpgradeKeys:
 
 @derived(*GRAPH, compare=eq)
 def find_keys_after_0_14(topology: Topology) -> UpgradeKeys:
-    """Return the keys that a topology of 0.14.0 needs. That release took every VLAN for a way out."""
+    """Return the keys that a topology of 0.14.0 needs."""
+    whole = (
+        UpgradeKey("own-prefixes", path, value, written=value_at(topology, path))
+        for path, value in _keep_subnets_whole(topology)
+    )
+    return (*_forward_dns_behind_vlans(topology), *whole)
+
+
+def _forward_dns_behind_vlans(topology: Topology) -> UpgradeKeys:
+    """Return the keys of the networks that forwarded DNS, because 0.14.0 took every VLAN for a way out."""
     bridged = bridged_networks(topology)
     closed = list(_forward_dns(topology)) if bridged else []
     forwarded = networks_leading_to(topology, bridged) if closed else ()

@@ -1,6 +1,7 @@
 """The programs of a host that the tests cannot install, because they would change the machine.
 
-These are the network managers of the newest Debian release, and dhcpcd and AppArmor for this machine.
+These are the network managers of the newest Debian release, and dhcpcd, NetworkManager and AppArmor for this
+machine.
 """
 
 import hashlib
@@ -17,6 +18,9 @@ from tests.support.installed.roots import APT_INSTALL, cache_directory, prepare_
 NETWORK_MANAGERS = "network-managers"
 APPARMOR = "apparmor"
 DHCPCD = "dhcpcd"
+NETWORK_MANAGER = "networkmanager"
+
+CLIENT_PACKAGES = {DHCPCD: "dhcpcd-base", NETWORK_MANAGER: "network-manager libndp0"}
 
 MANAGER_PACKAGES = "network-manager dbus systemd ifupdown dhcpcd-base isc-dhcp-client iproute2"
 
@@ -33,12 +37,13 @@ def prepare_neighbours() -> None:
 
 
 def prepare_dhcpcd() -> None:
-    _prepare(DHCPCD, partial(_unpack, DHCPCD))
+    for kind in CLIENT_PACKAGES:
+        _prepare(kind, partial(_unpack, kind))
 
 
 def prepared_neighbour(kind: str) -> Path:
     directory = _path(kind)
-    option = "--dhcpcd" if kind == DHCPCD else "--neighbours"
+    option = "--dhcpcd" if kind in CLIENT_PACKAGES else "--neighbours"
     assert directory.exists(), f"{directory} is missing. Run: scripts/prepare-installed {option}"
     return directory
 
@@ -46,7 +51,7 @@ def prepared_neighbour(kind: str) -> Path:
 def _packages(kind: str) -> str:
     if kind == APPARMOR:
         return APPARMOR_PACKAGES[native_release()]
-    return "dhcpcd-base" if kind == DHCPCD else MANAGER_PACKAGES
+    return CLIENT_PACKAGES.get(kind, MANAGER_PACKAGES)
 
 
 def _path(kind: str) -> Path:

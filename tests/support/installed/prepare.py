@@ -17,7 +17,7 @@ def main() -> None:
     parser.add_argument("--upgrade", action="store_true", help="also build the previous release's package")
     parser.add_argument("--site", action="store_true", help="prepare all tests, for Debian 12 and 13")
     parser.add_argument("--neighbours", action="store_true", help="get only network managers and AppArmor")
-    parser.add_argument("--dhcpcd", action="store_true", help="get only dhcpcd")
+    parser.add_argument("--dhcpcd", action="store_true", help="get only dhcpcd and NetworkManager")
     arguments = parser.parse_args()
     if arguments.dhcpcd:
         prepare_dhcpcd()

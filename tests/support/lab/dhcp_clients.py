@@ -9,7 +9,7 @@ from tests.support.installed.neighbours import DHCPCD, prepared_neighbour
 from tests.support.lab.site import Site
 
 # `ip netns exec` gives the command its own mounts. With a read-only /sys, no client waits for udev.
-_PRIVATE_MOUNTS = """
+PRIVATE_MOUNTS = """
 mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs -o mode=755 tmpfs /var/lib
 mount -t tmpfs -o mode=755 tmpfs /etc/systemd
@@ -45,7 +45,7 @@ def dhcpcd(*options: str) -> str:
 @contextmanager
 def running(site: Site, machine: str, script: str) -> Iterator[None]:
     """Run a shell script on a machine throughout the block. Its output becomes that of the test."""
-    command = site.command("ip", "netns", "exec", machine, "sh", "-ec", _PRIVATE_MOUNTS + script)
+    command = site.command("ip", "netns", "exec", machine, "sh", "-ec", PRIVATE_MOUNTS + script)
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
         try:
             yield

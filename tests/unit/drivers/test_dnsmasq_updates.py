@@ -25,7 +25,12 @@ def test_only_changed_services_are_updated(tmp_path: Path, monkeypatch: pytest.M
     def bring(moved: bool = False, **names: str) -> list[str]:
         services: Any = {
             key: SimpleNamespace(
-                owner=Owner("t", key), names=text, settings="", resolvers=(), name_rules=None
+                owner=Owner("t", key),
+                names=text,
+                settings="",
+                resolvers=(),
+                name_rules=None,
+                advertisements="",
             )
             for key, text in names.items()
         }

@@ -103,11 +103,11 @@ class Dhcp6Proxy:
         if request.kind == messages.DECLINE:
             self._warn_of_duplicates(mac, request, reserved)
         # dnsmasq chooses the subnet by the link address of the relayed message.
+        subnets = self._reservations.subnets
         if reserved:
-            addresses_in_first_subnet = reserved[0]
-            link = addresses_in_first_subnet[0]
-        else:
-            link = self._reservations.subnets[0].network_address
+            first_address = reserved[0][0]
+            subnets = [subnet for subnet in subnets if first_address in subnet]
+        link = subnets[0].network_address
         token = os.urandom(8)  # dnsmasq repeats the token, which leads from its reply to the request.
         forwarded = messages.relay_forward(request, client.mac, link, token)
         self._current_relay().sendto(forwarded, (ALL_SERVERS, SERVER_PORT))

@@ -12,6 +12,7 @@ from typing import Final
 
 from vswitchctl.drivers.dnsmasq.changed_addresses import prepare_for_changed_addresses
 from vswitchctl.drivers.dnsmasq.instance import (
+    ADVERTISEMENTS,
     DIRECTORY,
     KEEPER,
     KEEPER_PIDFILE,
@@ -208,7 +209,7 @@ def _differ_only_in_clients(old: ServiceSpec | None, new: ServiceSpec) -> bool:
 
     The keeper does not need to be notified of these changes.
     """
-    if old is None or old == new:
+    if old is None or old == new or old.advertisements != new.advertisements:
         return False
     return (old.settings, old.resolvers, old.name_rules) == (new.settings, new.resolvers, new.name_rules)
 
@@ -225,6 +226,7 @@ def _update_instance(instance: Instance, spec: ServiceSpec, sockets: Path) -> No
             RESOLVERS: "".join(f"{resolver}\n" for resolver in spec.resolvers),
             NAME_RULES: relay_input,
             TENANT: spec.tenant,
+            ADVERTISEMENTS: spec.advertisements,
             SETTINGS: spec.settings,
         }
     )

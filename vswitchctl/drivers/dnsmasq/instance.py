@@ -79,6 +79,9 @@ NAMES = "names"
 SERVERS = "servers"
 RESOLVERS = "resolvers"
 
+ADVERTISEMENTS = "advertisements"
+"""The file with the input of the keeper's router advertisements. It is empty if dnsmasq sends them."""
+
 NAME_RULES = "name-rules"
 """The file with the input of the DNS relay."""
 
@@ -305,7 +308,7 @@ class Instance:
         )
         if not must_start and not changed:
             return False
-        if SETTINGS in changed and not _advertises(changed[SETTINGS]):
+        if SETTINGS in changed and not _advertises(changed[SETTINGS]) and not files.get(ADVERTISEMENTS):
             self.withdraw_router()
         (self.directory / LOADED).unlink(missing_ok=True)
         for name, text in changed.items():
@@ -318,9 +321,21 @@ class Instance:
         self._write(LOADED, str(pid))
         return False
 
+    @property
+    def advertisements(self) -> str:
+        return self._read(ADVERTISEMENTS) or ""
+
+    @property
+    def router_lifetime(self) -> int:
+        """Return the lifetime of the default route that dnsmasq advertises, or 0 if it advertises none."""
+        for line in (self._read(SETTINGS) or "").splitlines():
+            if line.startswith("ra-param="):
+                return int(line.rpartition(",")[2])
+        return 0
+
     def withdraw_router(self) -> None:
-        """Withdraw the IPv6 default route of the clients, if dnsmasq sends router advertisements."""
-        if _advertises(self._read(SETTINGS) or ""):
+        """Withdraw the IPv6 default route of the clients, if the service sends router advertisements."""
+        if _advertises(self._read(SETTINGS) or "") or self.advertisements:
             with suppress(OSError):  # Without its device, the service has no clients.
                 send_last_advertisement(self.namespace, DEVICE)
 

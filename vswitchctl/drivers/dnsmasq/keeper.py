@@ -1,8 +1,9 @@
 """The keeper, a process that supervises dnsmasq even while the vswitchctl daemon is stopped.
 
-The keeper restarts dnsmasq after a crash or an update, repairs its packet filtering, and proxies DHCPv6. It
-also relays dnsmasq's queries to the upstream DNS servers, because dnsmasq's namespace is isolated from the
-host's network, and learns the addresses for DNS rules from the replies.
+The keeper restarts dnsmasq after a crash or an update, repairs its packet filtering, proxies DHCPv6, and
+advertises the prefixes of a divided subnet. It also relays dnsmasq's queries to the upstream DNS servers,
+because dnsmasq's namespace is isolated from the host's network, and learns the addresses for DNS rules from
+the replies.
 """
 
 import asyncio
@@ -17,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from vswitchctl.drivers.dnsmasq.advertiser import Advertiser
 from vswitchctl.drivers.dnsmasq.dns_queries import QueryLimit
 from vswitchctl.drivers.dnsmasq.dns_relay import Relay
 from vswitchctl.drivers.dnsmasq.instance import (
@@ -65,11 +67,12 @@ class Keeper:
         self._directory = directory
         self._log = RestartLog(directory)
         self._changed = asyncio.Event()
-        # The keys of these four dictionaries are namespaces.
+        # The keys of these five dictionaries are namespaces.
         self._watched: dict[str, _WatchedProcess] = {}
         self._restarts: dict[str, _Restarts] = {}
         self._relays: dict[str, Relay] = {}
         self._guards: dict[str, Guard] = {}
+        self._advertisers: dict[str, Advertiser] = {}
         self._learners = NameLearners(directory)
         self._private_names = PrivateNames()
         # All instances are known to run the files with these stamps.
@@ -130,7 +133,21 @@ class Keeper:
                 relay = self._relays.get(instance.namespace)
                 if relay is None or relay.outdated:
                     await self._open_relay_and_guard(instance)
+                await self._advertise(instance)
+            for namespace in self._advertisers.keys() - by_namespace.keys():
+                await self._advertisers.pop(namespace).close()
             await self._changed.wait()
+
+    async def _advertise(self, instance: Instance) -> None:
+        if instance.namespace not in self._advertisers:
+            if not instance.advertisements:
+                return
+            self._advertisers[instance.namespace] = Advertiser(instance)
+        try:
+            await self._advertisers[instance.namespace].follow()
+        except (VswitchctlError, OSError) as error:
+            if instance.wanted and (NETNS_DIR / instance.namespace).exists():
+                self._log.add(f"router advertisements of {instance.owner}", LOG_COMMAND, str(error))
 
     def _supervise(self, instance: Instance, loop: asyncio.AbstractEventLoop) -> None:
         """Restart dnsmasq if it has exited, and watch the process for its next exit."""

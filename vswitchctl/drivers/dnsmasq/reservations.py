@@ -5,7 +5,8 @@ from ipaddress import IPv4Address, IPv6Address, IPv6Network
 from pathlib import Path
 from typing import Final
 
-from vswitchctl.drivers.dnsmasq.instance import RESERVATIONS, SETTINGS
+from vswitchctl.drivers.dnsmasq.instance import RESERVATIONS, SETTINGS, Instance
+from vswitchctl.model.state.advertisements import parse_router
 
 _IPV6_RANGE: Final = re.compile(r"^dhcp-range=(?:set:\w+,)?([0-9a-f:]+),static,(\d+)\b", re.MULTILINE)
 _IPV6_ADDRESS: Final = re.compile(r"\[(.+?)\]")
@@ -15,6 +16,7 @@ class Reservations:
     """The IPv6 subnets and DHCP reservations that are configured for one dnsmasq instance."""
 
     def __init__(self, directory: Path) -> None:
+        self._instance = Instance(directory)
         self._files = directory / SETTINGS, directory / RESERVATIONS
         self._versions: list[tuple[int, int]] = []
         self._lines: dict[str, str] = {}
@@ -26,6 +28,8 @@ class Reservations:
         if versions != self._versions:
             settings, reservations = map(Path.read_text, self._files)
             self.subnets = [IPv6Network("/".join(parts)) for parts in _IPV6_RANGE.findall(settings)]
+            if router := parse_router(self._instance.advertisements):  # A range has only the first /64.
+                self.subnets = list(map(IPv6Network, router.subnets))
             self._lines = {line.partition(",")[0].lower(): line for line in reservations.splitlines()}
             self._versions = versions
 

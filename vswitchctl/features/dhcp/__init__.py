@@ -19,7 +19,11 @@ Router advertisements
 dnsmasq sends the router advertisements, so IPv6 endpoints take its link-local address for their default
 router. The switch therefore passes a packet to the gateway if it has the service's MAC address but is not
 meant for it. In a network without an IPv6 gateway, the advertisements offer no default route. They offer
-no SLAAC, because port security and the rules that name a VM must know each of its addresses.
+no SLAAC in a shared /64, because port security and the rules that name a VM must know each of its addresses.
+
+A divided subnet (`topology/queries/own_prefixes.py`) has SLAAC, because every address in a VM's /64 is that
+VM's. dnsmasq cannot tell each client another prefix, so the keeper sends all advertisements of such a network
+(`drivers/dnsmasq/advertiser.py`).
 
 Protection
 ----------

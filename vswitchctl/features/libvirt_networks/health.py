@@ -107,9 +107,10 @@ def _find_refused_vms(stored: Stored) -> defaultdict[str, set[str]]:
 
 def _has_free_address(pools: NetworkPools, used_addresses: Collection[str]) -> bool:
     """Check that every subnet of the network has a free address for one more VM."""
+    claims = set(map(pools.division.claim, used_addresses))
     try:
         for pool in pools.pools:
-            pool.free(_ANY_MAC, used_addresses)  # This finds a free address, or raises Conflict.
+            pool.free(_ANY_MAC, claims)  # This finds a free address, or raises Conflict.
     except Conflict:
         return False
     return True

@@ -5,6 +5,7 @@ value in place would also change its YAML aliases. Generated values keep the sho
 """
 
 from vswitchctl.topology.loading.marked_data import MarkedDict
+from vswitchctl.topology.short_forms.automatic_subnets import expand_automatic_subnets
 from vswitchctl.topology.short_forms.bridge_keys import expand_bridge_keys, take_bridge_keys
 from vswitchctl.topology.short_forms.expansion import Expansion
 from vswitchctl.topology.short_forms.host_bridges import expand_host_bridges
@@ -27,6 +28,7 @@ def expand(data: MarkedDict, *, partial: bool = False) -> Expansion:
     expand_name_lists(expansion)
     imply_tenant(expansion, partial=partial)
     imply_host_port_acl(expansion, partial=partial)
+    expand_automatic_subnets(expansion)
     keys = take_bridge_keys(expansion)
     host_bridges = expand_host_bridges(expansion, keys)
     expand_bridge_keys(expansion, keys, host_bridges.resolve_in_part if partial else host_bridges.resolve)
