@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers.capabilities import read_capabilities
 from vswitchctl.drivers.socket_buffers import set_buffer
 from vswitchctl.drivers.syscalls import pidfd_getfd, pidfd_open
 
@@ -20,6 +21,13 @@ WANTED_BYTES: Final = 64 << 20
 
 SUFFICIENT_BYTES: Final = 4 << 20
 """Newer kernels allow this by default. It holds three full queues of Mininet's default length."""
+
+_CAP_SYS_PTRACE: Final = 19  # From linux/capability.h.
+
+
+def may_enlarge() -> bool:
+    """A sandbox has the capability that pidfd_getfd(2) needs, whereas the service's unit leaves it out."""
+    return bool(read_capabilities() & (1 << _CAP_SYS_PTRACE))
 
 
 def read_limit() -> int:

@@ -96,7 +96,6 @@ OF_NOTHING = {
     "renewed the certificate %s until %s",
     "installed the libvirt hook %s, and reloaded libvirt",
     "cannot delete %s",
-    "cannot enlarge the send buffer of ovs-vswitchd: %s",
 }
 """What is logged where entities and bridges are dealt with, and is about none of them."""
 

@@ -83,6 +83,9 @@ It cannot follow from the rate, because netem also delays the frames that the qu
 _BURST_SECONDS: Final = 0.01
 """tbf can catch up on this much time, so that a late timer does not lower the rate."""
 
+_SHORT_QUEUE_BYTES: Final = 24_000
+"""Without netem, which releases a frame from its socket, a longer queue could fill a default send buffer."""
+
 SHAPING_EVENTS: Final = ingress_filter.FILTER_EVENTS | {rtnl.RTM_NEWTCLASS, rtnl.RTM_DELTCLASS}
 
 
@@ -126,14 +129,15 @@ def create_root(index: int) -> Iterator[bytes]:
     yield request(rtnl.RTM_NEWTCLASS, NLM_F_CREATE, _body(index, _HTB | _FIRST_CLASS, _HTB, "htb", options))
 
 
-def set_values(index: int, shaping: Shaping, mtu: int, *, netem: bool) -> Iterator[bytes]:
+def set_values(index: int, shaping: Shaping, mtu: int, *, netem: bool, is_short: bool) -> Iterator[bytes]:
     """Yield the requests that add the other qdiscs, or change them in place."""
     yield _set_qdisc(index, _TBF, _HTB | _FIRST_CLASS, "tbf", _tbf_options(shaping, mtu))
     if netem:
         yield _set_qdisc(index, _NETEM, _TBF | _FIRST_CLASS, "netem", _netem_options(shaping))
         yield _set_qdisc(index, _PFIFO, _NETEM | _FIRST_CLASS, "pfifo", _U32.pack(shaping.queue))
     else:
-        yield _set_qdisc(index, _PFIFO, _TBF | _FIRST_CLASS, "pfifo", _U32.pack(shaping.queue))
+        limit = min(shaping.queue, max(2, _SHORT_QUEUE_BYTES // mtu)) if is_short else shaping.queue
+        yield _set_qdisc(index, _PFIFO, _TBF | _FIRST_CLASS, "pfifo", _U32.pack(limit))
 
 
 def set_filters(index: int, before: Shaping | None, after: Shaping) -> Iterator[bytes]:

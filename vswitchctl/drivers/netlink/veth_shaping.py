@@ -4,10 +4,11 @@ import errno
 from functools import cached_property
 from typing import Final
 
+from vswitchctl.drivers import send_buffer
 from vswitchctl.drivers.netlink import shaping
 from vswitchctl.drivers.netlink.requests import Batch, Work
 from vswitchctl.model.state.changes import Change
-from vswitchctl.model.state.resources import VethEnd
+from vswitchctl.model.state.resources import ROOT, VethEnd
 from vswitchctl.model.state.shaping import DAMAGED, NO_NETEM
 
 _PART: Final = "the queueing disciplines"
@@ -22,6 +23,10 @@ class VethShaper:
     @cached_property
     def _has_netem(self) -> bool:
         return shaping.has_netem()
+
+    @cached_property
+    def _has_long_buffer(self) -> bool:
+        return send_buffer.may_enlarge()
 
     def shape(self, change: Change, index: int, before: VethEnd | None, end: VethEnd, batch: Batch) -> None:
         """Add the requests for one device. `before` is None if the device is new.
@@ -44,7 +49,8 @@ class VethShaper:
             if before is not None:
                 batch.add(change, shaping.delete_root(index), {errno.ENOENT}, _PART)
             requests += shaping.create_root(index)
-        requests += shaping.set_values(index, wanted, end.mtu, netem=self._has_netem)
+        is_short = end.namespace == ROOT and not self._has_long_buffer
+        requests += shaping.set_values(index, wanted, end.mtu, netem=self._has_netem, is_short=is_short)
         requests += shaping.set_filters(index, kept, wanted)
         for request in requests:
             batch.add(change, request, part=_PART)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from vswitchctl.drivers import send_buffer
 from vswitchctl.features.links.switch_buffer import SwitchBuffer
 from vswitchctl.reconcile.feature_hooks import BackgroundWorker, RuntimeContext, RuntimeHooks
 from vswitchctl.reconcile.workers import DatabaseWorker
@@ -10,7 +11,8 @@ from vswitchctl.reconcile.workers import DatabaseWorker
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
     # A later link of the same name must not inherit the hold of one that no longer exists.
     yield DatabaseWorker("removal of obsolete link holds", context.store.end_obsolete_holds)
-    yield SwitchBuffer(context.loop, context.appctl)
+    if send_buffer.may_enlarge():
+        yield SwitchBuffer(context.loop, context.appctl)
 
 
 HOOKS = RuntimeHooks(workers=create_workers)

@@ -1,6 +1,5 @@
 """Give the userspace datapath a send buffer that the queue of one link cannot fill."""
 
-import logging
 import time
 from typing import Final
 
@@ -11,8 +10,6 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.snapshot import Snapshot
 from vswitchctl.reconcile.workers import PassWorker, query
 from vswitchctl.runtime import sandbox
-
-LOG = logging.getLogger(__name__)
 
 _SHORTEST_PAUSE: Final = 0.02
 _LONGEST_PAUSE: Final = 1.0
@@ -42,10 +39,7 @@ class SwitchBuffer(PassWorker):
         except FileNotFoundError, ProcessLookupError:  # The switch is restarting.
             return _LONGEST_PAUSE
         except OSError as error:
-            if sandbox.is_inside():  # Its labs make queues without a delay, which need the buffer.
-                raise ApplyError(f"cannot enlarge the send buffer of ovs-vswitchd: {error}") from error
-            LOG.info("cannot enlarge the send buffer of ovs-vswitchd: %s", error)
-            return None
+            raise ApplyError(f"cannot enlarge the send buffer of ovs-vswitchd: {error}") from error
         waited = time.monotonic() - self._since
         return min(max(_SHORTEST_PAUSE, waited / 20), _LONGEST_PAUSE)
 
