@@ -50,6 +50,9 @@ def down(
     peer: PeerArgument,
     number: NumberOption = 1,
     topology: TopologyOption = None,
+    silent: Annotated[
+        bool, typer.Option("--silent", help="Only drop all frames, so that BFD or a controller must notice.")
+    ] = False,
     yes: YesOption = False,
     json: JsonOption = False,
 ) -> None:
@@ -67,13 +70,15 @@ def down(
                 f"{', '.join(view.splits)}"
             )
             require_consent("Hold the link down?", yes)
-        view = client.one("PUT", path, LinkHoldView, number=number, allow_split=bool(view.splits))
+        query = {"number": number, "allow_split": bool(view.splits), "silent": silent or None}
+        view = client.one("PUT", path, LinkHoldView, **query)
     if json:
         print_json(view)
     else:
         option = "" if number == 1 else f" --number {number}"
+        state = "silently loses all frames" if silent else "is held down"
         print_text(
-            f"Link {view.name} of topology {view.topology} is held down. To end the rehearsal, run: "
+            f"Link {view.name} of topology {view.topology} {state}. To end the rehearsal, run: "
             f"vswitchctl link up {shell_word(bridge)} {shell_word(peer)}{option} --topology {view.topology}"
         )
 

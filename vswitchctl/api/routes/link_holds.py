@@ -37,12 +37,16 @@ def hold_link(
     host: HostDep,
     number: Number = 1,
     allow_split: AllowSplit = False,
+    silent: Annotated[
+        bool, Query(description="Only drop all frames, so that this must be detected.")
+    ] = False,
 ) -> LinkHoldView:
     """Hold a patch link, a veth link or a tunnel down, until you release it or remove it from the topology.
 
     Only a member of the database cluster accepts this request.
     """
-    return host.link_holds.hold(host.inventory.stored(topology), a, b, number, allow_split=allow_split)
+    stored = host.inventory.stored(topology)
+    return host.link_holds.hold(stored, a, b, number, allow_split=allow_split, silent=silent)
 
 
 @router.delete("/{a}/{b}/hold", status_code=HTTPStatus.NO_CONTENT)

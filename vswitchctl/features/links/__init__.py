@@ -17,4 +17,7 @@ running, so traffic returns at once after `link up`. A host that boots without t
 On a link to a namespace or to a controller's bridge, the hold sets the devices of the ports down. An
 interface group marks these devices, so that a release can tell them from ports that a controller has set
 down. They are also dormant, so a controller that sets one up sees no link before the daemon repairs it.
+
+A *silent* hold gives both devices of a veth link a queue without room. Its row names no link, so the paths
+change only after BFD has found the failure, as they would for a real one.
 """

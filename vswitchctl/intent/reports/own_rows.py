@@ -23,7 +23,7 @@ from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.joined_nics import JoinedNic
 from vswitchctl.model.state.migrated_vms import Arrival, Move
 from vswitchctl.model.state.uplink_findings import MissedUplink
-from vswitchctl.topology.graph.failed_tunnels import FailedLinks
+from vswitchctl.topology.graph.failed_tunnels import SILENTLY, FailedLinks
 from vswitchctl.topology.graph.last_paths import UnrecordedLinks
 
 LinkReport = frozenset[tuple[str, str, str]]
@@ -180,4 +180,5 @@ def judge_link_reports(tables: Any, intent: Intent) -> Iterator[tuple[Any, bool]
         managers = daemons_of(row.topology)
         home = intent[row.topology].home
         # The columns `a` and `b` name the two ends of the link.
-        yield row, any(is_here(managers.get(end), row.host, home) for end in (row.a, row.b))
+        ends = row.a, row.b.removesuffix(SILENTLY)
+        yield row, any(is_here(managers.get(end), row.host, home) for end in ends)

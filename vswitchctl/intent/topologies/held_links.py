@@ -16,25 +16,26 @@ from vswitchctl.intent.reports.status_commands import OwnRowsCommand
 from vswitchctl.intent.topologies.row_diff import Operation
 from vswitchctl.intent.topologies.tables import FAILED_TUNNEL
 from vswitchctl.intent.topologies.write_log import Outcome, UserWrite, write_once
-from vswitchctl.topology.queries.bridge_links import has_link
+from vswitchctl.topology.graph.failed_tunnels import SILENTLY
+from vswitchctl.topology.queries.bridge_links import can_fail_silently, has_link
 
 
 class HeldLinkStore(IntentClient):
     """The base class of `IntentDatabase` for held links. A link is given as its `link_key`."""
 
-    def hold_link(self, topology: str, link: tuple[str, str], host: str) -> None:
+    def hold_link(self, topology: str, link: tuple[str, str], host: str, *, silent: bool = False) -> None:
         """Hold a link down in the name of `host`, which must manage one of its bridges.
 
         Raises Forbidden if this host is not a member. Also raises Unreachable and ApplyError.
         """
         first, second = link
-        row = {"host": host, "topology": topology, "a": second, "b": first}
+        row = {"host": host, "topology": topology, "a": second, "b": first + SILENTLY if silent else first}
         insert = {"op": "insert", "table": FAILED_TUNNEL, "row": row}
-        write_once(self._connection, _FixedWrite([_delete_hold(topology, link), insert]))
+        write_once(self._connection, _FixedWrite([*_delete_holds(topology, link), insert]))
 
     def release_link(self, topology: str, link: tuple[str, str]) -> None:
         """End the hold of a link, if it has one. Raises the same errors as `hold_link`."""
-        write_once(self._connection, _FixedWrite([_delete_hold(topology, link)]))
+        write_once(self._connection, _FixedWrite(_delete_holds(topology, link)))
 
     def end_obsolete_holds(self) -> None:
         """Delete this host's holds of links that it no longer has. Raises Unreachable and ApplyError."""
@@ -56,9 +57,9 @@ class FailureReportsCommand(OwnRowsCommand):
         return (row for row in super()._stored_rows() if not is_hold(row))
 
 
-def _delete_hold(topology: str, link: tuple[str, str]) -> Operation:
+def _delete_holds(topology: str, link: tuple[str, str]) -> list[Operation]:
     first, second = link
-    return delete_rows(FAILED_TUNNEL, topology=topology, a=second, b=first)
+    return [delete_rows(FAILED_TUNNEL, topology=topology, a=second, b=b) for b in (first, first + SILENTLY)]
 
 
 class _FixedWrite(UserWrite):
@@ -80,7 +81,8 @@ class _EndObsoleteHoldsCommand(IntentCommand):
         for row, is_valid in judge_link_reports(self._replica.tables, intent):
             if row.host != self._host or not is_hold(row):
                 continue
-            if not is_valid or not has_link(intent[row.topology].topology, row.b, row.a):
+            exists = can_fail_silently if row.b.endswith(SILENTLY) else has_link
+            if not is_valid or not exists(intent[row.topology].topology, row.b.removesuffix(SILENTLY), row.a):
                 rows.append(row)
         return rows
 

@@ -63,3 +63,6 @@ class Shaping(NamedTuple):
 
 DAMAGED: Final = Shaping(None, 0, 0, 0, queue=0)
 """The observed value if a part of the queueing disciplines is missing or foreign. No link asks for it."""
+
+CUT: Final = Shaping(8000, 0, 0, 0, queue=0)
+"""The shaping of a link that fails silently. A queue without room drops every frame, and needs no netem."""

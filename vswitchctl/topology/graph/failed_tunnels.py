@@ -26,6 +26,9 @@ Use this constant instead of a new `frozenset()`. Some caches compare their argu
 object would cause a cache miss.
 """
 
+SILENTLY: Final = " silently"
+"""The hold of a link that fails silently has this behind its first name, so that no path avoids the link."""
+
 FAILED_LINK_PENALTY = 1 << 24
 """The extra path cost of a failed link. Working links cost at most 65535.
 
@@ -43,7 +46,12 @@ def failed_in_network(uplink: str, network: str) -> tuple[str, str]:
 
 def held_links(failed: FailedLinks) -> set[tuple[str, str]]:
     """Return the sorted pairs of the links that are held down."""
-    return {(b, a) for a, b in failed if a > b}
+    return {(b, a) for a, b in failed if a > b and not b.endswith(SILENTLY)}
+
+
+def silenced_links(failed: FailedLinks) -> set[tuple[str, str]]:
+    """Return the sorted pairs of the links that lose all frames for a rehearsal, whether detected or not."""
+    return {(b.removesuffix(SILENTLY), a) for a, b in failed if b.endswith(SILENTLY)}
 
 
 def with_hold(failed: FailedLinks, link: tuple[str, str]) -> FailedLinks:
