@@ -44,6 +44,7 @@ def test_a_few_changes_have_the_impact_of_their_plans(surrounded, tmp_path):
     assert compare_with_plans(surrounded, tmp_path, seed=0, changes=3)
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_200_changes_have_the_impact_of_their_plans(surrounded, tmp_path):
     assert sum(compare_with_plans(surrounded, tmp_path, seed, changes=10) for seed in range(1, 21)) > 100

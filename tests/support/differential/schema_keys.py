@@ -11,7 +11,8 @@ from tests.support.differential.draft import Document
 from vswitchctl.topology.schema import json_schema_text
 
 LEFT_OUT = {
-    "It does not affect the network.": "*.description Network.range Network.reserved *.standalone",
+    "It does not affect the network.": """
+        *.description *.attributes Network.range Network.reserved *.standalone""",
     "It needs several hosts or a remote switch, which the soak test and tests/multihost have.": """
         Topology.hosts Host.* *.host Overlay.* Lan.* LinuxBridge.lan Link.port Network.vni Network.local_mtu
         Link.encryption

@@ -120,8 +120,10 @@ def test_a_kind_that_is_nearly_one_is_a_slip() -> None:
     assert error.remedy == "did you mean 'bridge'?"
 
 
-def test_foreign_attributes_are_one_finding_and_slips_one_for_each_key() -> None:
-    nodes = [bridge(f"br{n}", Country="Utopia", Latitude=1.5, datapth="system") for n in range(20)]
+def test_oversized_attributes_are_one_finding_and_slips_one_for_each_key() -> None:
+    nodes = [
+        bridge(f"br{n}", Country="Utopia" * 200, Latitude=[1.5] * 300, datapth="system") for n in range(20)
+    ]
     foreign, slip = sorted(load_text(node_link(nodes, []), "json").errors, key=lambda found: found.path)
     assert "'Country', 'Latitude'" in foreign.message
     assert (slip.message, slip.remedy) == ("unknown key 'datapth' in 20 nodes", "did you mean 'datapath'?")

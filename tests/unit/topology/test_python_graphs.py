@@ -46,7 +46,7 @@ def test_a_graph_and_its_file_give_the_same_topology(tmp_path: Path) -> None:
     graph.add_node("pc", role="host")
     graph.add_edge("pc", 0, bw=10)
     nx.write_graphml(graph, tmp_path / "graph.graphml")
-    with pytest.warns(UserWarning, match="ignored 1 attribute: bw"):
+    with pytest.warns(UserWarning, match="'bw' is kept, but does not affect"):
         assert from_networkx(graph) == import_graph(tmp_path / "graph.graphml").document.require()
 
 
@@ -57,7 +57,8 @@ def test_endpoints_can_be_added_to_a_generated_graph() -> None:
     interface = topology.endpoints()["web-1:eth0"]
     assert (interface.ip, interface.acls) == (("10.1.0.1/24",), ("closed",))
     messages = [warning.message.partition(";")[0] for warning in document.warnings]
-    assert {"ignored 1 attribute: delay", "made bridges of 4 vertices without a kind"} <= set(messages)
+    assert "the attribute 'delay' is kept, but does not affect the network" in messages
+    assert "made bridges of 4 vertices without a kind" in messages
 
 
 def test_the_words_of_mininet_get_their_counterparts() -> None:

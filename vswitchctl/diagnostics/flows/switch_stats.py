@@ -1,6 +1,7 @@
 """Read the groups, the port counters and the other OpenFlow statistics of this host's bridges."""
 
 from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
@@ -54,14 +55,18 @@ class SwitchStatsService:
         topologies = _select(names, bridge)
         down = ask_bridges(lambda name: self._loop.at(name).openflow.ask(name, read_down_ports), topologies)
         counters = ask_bridges(lambda name: self._loop.at(name).openflow.counters(name, ()), topologies)
+        read_at = datetime.now(UTC)
         for name, topology in topologies.items():
             for number, counts in counters[name].ports.items():
+                owner = names.port_owners.get((name, number))
                 view = PortCountersView(
                     topology=topology,
                     bridge=name,
                     number=number,
                     device=names.port_names.get((name, number), ""),
                     peer=names.port_peers.get((name, number), ""),
+                    entity=owner.entity if owner else "",
+                    read_at=read_at,
                     down=number in down[name],
                     **counts._asdict(),
                 )

@@ -4,6 +4,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field
 
+from vswitchctl.model.document.attributes import GraphElement
 from vswitchctl.model.document.declaration import Quantity, key
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.model.document.device_names import device_name as device_name  # noqa: PLC0414  # apps import it here
@@ -11,7 +12,6 @@ from vswitchctl.model.document.emulation import Emulation
 from vswitchctl.model.document.spellings import ANY_CASE
 from vswitchctl.model.document.value_types import (
     EndText,
-    Entity,
     Name,
     UdpPort,
 )
@@ -24,7 +24,7 @@ OpenFlowPort = Annotated[int, Field(ge=1, le=65279), Quantity("a port number")]
 """The range of ofport_request in ovs-vswitchd.conf.db(5)."""
 
 
-class Link(Entity):
+class Link(GraphElement):
     """A link connects two nodes, or connects an interface to a bridge."""
 
     ends: tuple[EndText, EndText] = key(
@@ -98,7 +98,7 @@ class Link(Entity):
     )
 
     def __hash__(self) -> int:
-        """Keep a link hashable, although `ofports` is a dict."""
+        """Keep a link hashable, although some of its keys are dicts."""
         return hash((self.ends, self.number))
 
     @property

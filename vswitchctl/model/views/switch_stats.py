@@ -1,5 +1,7 @@
 """The API views of OpenFlow groups and port counters, and the flow filter of the routes under /stats."""
 
+from datetime import datetime
+
 from pydantic import BaseModel, ConfigDict, Field
 
 from vswitchctl.model.views.common import OnHost, View
@@ -40,6 +42,8 @@ class PortCountersView(OnHost):
     number: int = Field(description="The OpenFlow port number.")
     device: str
     peer: str = Field("", description="The interface or the node that the port is linked to.")
+    entity: str = Field("", description="The object that the port belongs to, such as 'links/s1--s2'.")
+    read_at: datetime | None = Field(None, description="When the host has read the counters.")
     down: bool = Field(False, description="True if the port is set down or has no carrier.")
     rx_packets: int
     tx_packets: int

@@ -118,7 +118,7 @@ def _link_identity(link: MarkedDict) -> object:
     if not isinstance(ends, MarkedList):
         return id(link)  # A malformed link is never a duplicate.
     attributes = sorted(
-        (key, repr(value)) for key, value in link.items() if key not in ("ends", "description")
+        (key, repr(value)) for key, value in link.items() if key not in ("ends", "description", "attributes")
     )
     return frozenset(map(str, ends)), tuple(attributes)
 

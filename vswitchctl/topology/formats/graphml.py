@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge, Hyperedge, TextWithLine
 from vswitchctl.topology.formats.expansion import defaults_error
 from vswitchctl.topology.formats.graph_source import topology_data
+from vswitchctl.topology.formats.own_attributes import typed
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Place, Source, shown
 
@@ -58,6 +59,7 @@ class _Reader(XmlReader):
         """The name of the attribute that each key ID stands for."""
         self.booleans: set[str] = set()
         """The IDs of the keys whose type is boolean."""
+        self.types: dict[str, str] = {}
         self.defaults: dict[_KeyReference, str] = {}
         self.open: list[_OpenElement] = []
         self.closed: dict[str, list[MarkedDict]] = {}
@@ -94,6 +96,7 @@ class _Reader(XmlReader):
         identifier = xml.get("id", "")
         if "attr.name" in xml:
             self.keys[identifier] = xml["attr.name"]
+        self.types[identifier] = xml.get("attr.type", "")
         if xml.get("attr.type") == "boolean":
             self.booleans.add(identifier)
         self.latest_key = _KeyReference(xml.get("for", "all"), identifier)
@@ -146,12 +149,14 @@ class _Reader(XmlReader):
             value = TextWithLine(value, self.text_start_line)
         attributes.put(key, value, self.place)
 
-    def _value(self, identifier: str, text: str) -> str | int:
-        """Return an attribute value as a boolean if GraphML declares that type, or else as a string."""
+    def _value(self, identifier: str, text: str) -> str | float:
+        """Return an attribute value as the type that GraphML declares."""
         # GraphML has no quotes, so a decimal datapath ID must not get the warning about a quoted one.
         if self.keys.get(identifier) == "dpid" and re.fullmatch("[1-9][0-9]{0,15}", text.strip()):
             return int(text)
-        return _BOOLEANS.get(text.strip().lower(), text) if identifier in self.booleans else text
+        if identifier in self.booleans:
+            return _BOOLEANS.get(text.strip().lower(), text)
+        return typed(self.keys.get(identifier, ""), text, self.types.get(identifier, ""))
 
     def _close(self, finished: _OpenElement) -> None:
         assert self.graph is not None  # noqa: S101 - an element is open only inside a graph

@@ -6,13 +6,20 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from vswitchctl.model.document.attributes import ATTRIBUTES
 from vswitchctl.model.document.nodes import NODE_KINDS
 from vswitchctl.model.identifiers import split_end
 from vswitchctl.topology.formats.attributed_graph import Edge
-from vswitchctl.topology.formats.foreign_attributes import INLINE_INTERFACE_KEYS, ORDER
+from vswitchctl.topology.formats.foreign_attributes import (
+    DRAWING,
+    INLINE_INTERFACE_KEYS,
+    ORDER,
+    is_program_attribute,
+)
 from vswitchctl.topology.formats.graph_import.costs import WEIGHT_ATTRIBUTES, weights
 from vswitchctl.topology.formats.graph_import.hosts import NETWORK, ROLE_KEYS, has_host_role
 from vswitchctl.topology.formats.graph_import.notes import Notes
+from vswitchctl.topology.formats.own_attributes import is_nested
 from vswitchctl.topology.loading.marked_data import MarkedDict
 
 LABELS: Final = ("label", "name", "title", "hostname", "caption", "edge label", "linklabel")
@@ -27,6 +34,16 @@ _REQUIRED_KEY_BY_KIND: Final = {"vm": "domain", "uplink": "interface", "linux-br
 Other programs may use the same kind names. An imported node that lacks the required attribute is therefore
 assumed to come from another program.
 """
+
+
+def is_of_the_format(key: str) -> bool:
+    """Check whether an attribute of an imported file comes from the program that has saved it."""
+    return key in ("id", "key", "source", "target") or is_program_attribute(key)
+
+
+def is_not_worth_keeping(key: str) -> bool:
+    """Check whether an attribute of an imported file only describes its drawing, or becomes a key."""
+    return key in DRAWING or is_program_attribute(key) or key.lower() in _USED_ATTRIBUTES
 
 
 def is_native_node(attributes: MarkedDict) -> bool:
@@ -64,7 +81,7 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
     """Convert the attributes of an imported node to the settings of a vswitchctl node.
 
     A node that is already in vswitchctl's format keeps all of its valid settings. A node in a foreign format
-    becomes a namespace or a bridge, and keeps only its description.
+    becomes a namespace or a bridge, and keeps only its description and the user's attributes.
     """
     node = MarkedDict(attributes.place)
     is_native = is_native_node(attributes)
@@ -78,9 +95,12 @@ def node_attributes(attributes: MarkedDict, notes: Notes) -> MarkedDict:
         valid_keys = {"description"}
         node.put("kind", "namespace" if is_host else "bridge", attributes.place)
     for key, value in attributes.items():
-        if key in valid_keys:
-            node.put(key, value if is_native else to_single_line(value), attributes.places[key])
-        elif key.lower() not in _USED_ATTRIBUTES and not (is_host and key.lower() in ROLE_KEYS):
+        is_used = key.lower() in _USED_ATTRIBUTES or (is_host and key.lower() in ROLE_KEYS)
+        if key == ATTRIBUTES or (is_native and key in valid_keys):
+            node.put(key, value, attributes.places[key])
+        elif key in valid_keys:
+            node.put(key, to_single_line(value), attributes.places[key])
+        elif not is_used and not is_nested(attributes, key):
             notes.attribute(key)
     return node
 
@@ -99,9 +119,12 @@ def link_attributes(edges: Iterable[Edge], is_native: bool, notes: Notes) -> lis
     for edge, weight in zip(edges, weights([edge.attributes for edge in edges], notes), strict=True):
         link = MarkedDict(edge.attributes.place)
         for key, value in edge.attributes.items():
-            if key in valid_keys:
-                link.put(key, value if is_native else to_single_line(value), edge.attributes.places[key])
-            elif key.lower() not in _USED_ATTRIBUTES and key != "ends":
+            is_used = key.lower() in _USED_ATTRIBUTES or key == "ends"
+            if key == ATTRIBUTES or (is_native and key in valid_keys):
+                link.put(key, value, edge.attributes.places[key])
+            elif key in valid_keys:
+                link.put(key, to_single_line(value), edge.attributes.places[key])
+            elif not is_used and not is_nested(edge.attributes, key):
                 notes.attribute(key)
         label = label_of(edge.attributes)
         if label and not link.get("description"):

@@ -1,5 +1,6 @@
 """Reads containerlab's topology files (https://containerlab.dev/manual/topo-def-file/)."""
 
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -21,6 +22,9 @@ _VENDORS: Final = (
 _EXTERNAL_NAMES: Final = ("host", "mgmt-net", "macvlan")
 """In containerlab's short link syntax, these reserved node names refer to something outside the lab."""
 
+_SETS_ADDRESS: Final = r"\bip (-[46] )?a(ddr(ess)?)? (add|replace)\b|\bifconfig \S+ (inet6? )?\d|'ipv[46]': "
+"""Matches a command or a key that gives a data interface an address, in the text form of a lab's mapping."""
+
 
 def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     """Convert a containerlab topology to a graph of hosts and bridges, preserving interface names."""
@@ -31,6 +35,7 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
     for key in (*data, *lab):
         if key not in ("name", "topology", "nodes", "links", "kinds", "defaults", "groups"):
             notes.attribute(key)
+    _note_addresses(lab, notes)
     for name, value in lab["nodes"].items():
         place = lab["nodes"].places[name]
         node = MarkedDict(place)
@@ -57,6 +62,15 @@ def read_containerlab(data: MarkedDict, notes: Notes) -> AttributedGraph:
             if key not in ("endpoints", "endpoint", "type"):
                 notes.attribute(key)
     return graph
+
+
+def _note_addresses(lab: MarkedDict, notes: Notes) -> None:
+    if re.search(_SETS_ADDRESS, str(lab)):
+        notes.add(
+            "dropped the addresses that the lab sets with 'exec', 'ipv4' or 'ipv6'; write them under 'ip', "
+            "or import with --hosts to get new ones",
+            plural="",
+        )
 
 
 def _convert_kind(kind: str, notes: Notes) -> str:

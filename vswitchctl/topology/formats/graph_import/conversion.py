@@ -9,6 +9,8 @@ from vswitchctl.topology.formats.drawn_graph import apply_defaults
 from vswitchctl.topology.formats.foreign_attributes import SECTIONS
 from vswitchctl.topology.formats.graph_import.attributes import (
     is_native_node,
+    is_not_worth_keeping,
+    is_of_the_format,
     label_of,
     link_attributes,
     node_attributes,
@@ -18,13 +20,14 @@ from vswitchctl.topology.formats.graph_import.edges import (
     merge_parallel_links,
     simplify_edges,
 )
-from vswitchctl.topology.formats.graph_import.hosts import add_missing_interfaces
+from vswitchctl.topology.formats.graph_import.hosts import add_addresses, add_hosts, add_missing_interfaces
 from vswitchctl.topology.formats.graph_import.names import rename_nodes
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_import.reading import read_graph
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.input_files import place_of_file
 from vswitchctl.topology.formats.naming import as_name
+from vswitchctl.topology.formats.own_attributes import nest_attributes
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 from vswitchctl.topology.validate import assemble
 
@@ -37,21 +40,24 @@ class Imported:
     notes: tuple[str, ...]
 
 
-def import_graph(path: Path, *, name: str = "", tenant: str = "local") -> Imported:
+def import_graph(path: Path, *, name: str = "", tenant: str = "local", hosts: bool = False) -> Imported:
     """Read another program's graph file and convert the graph to a topology.
 
-    `name` sets the name of the topology. `tenant` is the tenant that owns the imported end hosts.
+    `name` sets the name of the topology. `tenant` is the tenant that owns the imported end hosts. With
+    `hosts`, each bridge gets an end host unless it has one, and the end hosts get addresses.
     """
     source = Source(place_of_file(path))
     notes = Notes()
     graph = read_graph(path, source, notes)
     if graph is not None and apply_defaults(graph, source):
-        convert(graph, name, tenant, notes)
+        is_native = any(map(is_native_node, graph.vertices.values()))
+        nest_attributes(graph, source, skips=is_of_the_format if is_native else is_not_worth_keeping)
+        convert(graph, name, tenant, notes, hosts=hosts)
         source.data = topology_data(graph, source)
     return Imported(assemble(source), notes.lines())
 
 
-def convert(graph: AttributedGraph, name: str, tenant: str, notes: Notes) -> None:
+def convert(graph: AttributedGraph, name: str, tenant: str, notes: Notes, *, hosts: bool = False) -> None:
     """Convert the graph's attributes, nodes and edges to vswitchctl's format, in place."""
     simplify_edges(graph, notes)
     native_nodes = {
@@ -64,8 +70,12 @@ def convert(graph: AttributedGraph, name: str, tenant: str, notes: Notes) -> Non
     merge_parallel_links(graph, notes)
     insert_bridges_between_hosts(graph, labels, notes)
     rename_nodes(graph, labels, native_nodes, notes)
+    if hosts:
+        add_hosts(graph, notes)
     add_missing_interfaces(graph, tenant)
     graph.attributes = _convert_graph_attributes(graph.attributes, bool(native_nodes), name, notes)
+    if hosts:
+        add_addresses(graph)
 
 
 def _convert_graph_attributes(attributes: MarkedDict, is_native: bool, name: str, notes: Notes) -> MarkedDict:

@@ -4,6 +4,7 @@ Files that define XML entities are rejected.
 """
 
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
+from vswitchctl.topology.formats.own_attributes import typed
 from vswitchctl.topology.formats.xml_events import XmlReader
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source
 
@@ -16,6 +17,7 @@ class _Reader(XmlReader):
         self.graph = AttributedGraph(MarkedDict(source.place))
         # Maps ('node' or 'edge', attribute ID) to the name of the attribute.
         self.titles: dict[tuple[str, str], str] = {}
+        self.types: dict[tuple[str, str], str] = {}
         self.element_class = ""
         self.open_elements: list[MarkedDict] = []
 
@@ -26,6 +28,7 @@ class _Reader(XmlReader):
             self.element_class = xml.get("class", "")
         elif element == "attribute":
             self.titles[self.element_class, xml.get("id", "")] = xml.get("title", "")
+            self.types[self.element_class, xml.get("id", "")] = xml.get("type", "")
         elif element in ("node", "edge"):
             self.open_elements.append(self._add_node_or_edge(element, xml))
         elif element == "attvalue" and self.open_elements:
@@ -48,7 +51,8 @@ class _Reader(XmlReader):
         identifier = xml.get("for", xml.get("id", ""))
         title = self.titles.get((self.element_class, identifier)) or identifier
         if title not in self.open_elements[-1]:
-            self.open_elements[-1].put(title, xml.get("value", ""), self.place)
+            declared_type = self.types.get((self.element_class, identifier), "")
+            self.open_elements[-1].put(title, typed(title, xml.get("value", ""), declared_type), self.place)
 
     def end(self, element: str) -> None:
         if element in ("node", "edge"):

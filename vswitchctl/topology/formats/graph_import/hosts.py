@@ -7,7 +7,8 @@ import networkx as nx
 
 from vswitchctl.model.document.device_names import IFNAME_MAX
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
-from vswitchctl.topology.formats.naming import DeviceNames, as_name
+from vswitchctl.topology.formats.graph_import.notes import Notes
+from vswitchctl.topology.formats.naming import NAME_MAX, DeviceNames, as_name
 from vswitchctl.topology.loading.marked_data import MarkedDict, mark
 from vswitchctl.topology.short_forms.expansion import ENDPOINT_KINDS
 
@@ -27,6 +28,44 @@ def has_host_role(attributes: MarkedDict) -> bool:
 
 def is_endpoint(node: MarkedDict) -> bool:
     return node.get("kind") in ENDPOINT_KINDS
+
+
+def add_hosts(graph: AttributedGraph, notes: Notes) -> None:
+    """Link a new namespace to each bridge that has no end host."""
+    with_host = set[str]()
+    for edge in graph.edges:
+        if is_endpoint(graph.vertices[edge.source]) or is_endpoint(graph.vertices[edge.target]):
+            with_host.update((edge.source, edge.target))
+    names = DeviceNames()
+    for name in graph.vertices:
+        names.take(name, NAME_MAX)
+    for bridge, node in list(graph.vertices.items()):
+        if node.get("kind") == "bridge" and bridge not in with_host:
+            host = names.give(NAME_MAX, f"h-{bridge}", "host")
+            graph.vertices.put(host, mark({"kind": "namespace"}, node.place), node.place)
+            graph.edges.append(Edge(host, bridge, MarkedDict(node.place), ("eth0", "")))
+            notes.add("added 1 host, named h-BRIDGE", "added {count} hosts, each named h-BRIDGE")
+
+
+def add_addresses(graph: AttributedGraph) -> None:
+    """Give a subnet to each network that the graph does not declare, and an address to its interfaces."""
+    place = graph.attributes.place
+    declared = graph.attributes.get("networks", MarkedDict(place))
+    added = set[str]()
+    for node in graph.vertices.values():
+        interfaces = node.get("interfaces")
+        if not isinstance(interfaces, MarkedDict) or not isinstance(declared, MarkedDict):
+            continue
+        for interface in interfaces.values():
+            network = str(interface.get("network")) if isinstance(interface, MarkedDict) else ""
+            if network and network not in declared:
+                added.add(network)
+                subnet = f"10.{len(added) % 256}.0.0/16"
+                declared.put(network, mark({"tenant": node.get("tenant"), "subnets": subnet}, place), place)
+            if network in added and "ip" not in interface:
+                interface.put("ip", "auto", interface.place)
+    if added:
+        graph.attributes.put("networks", declared, place)
 
 
 def add_missing_interfaces(graph: AttributedGraph, tenant: str) -> None:

@@ -9,6 +9,7 @@ from vswitchctl.topology.document import Finding
 from vswitchctl.topology.formats.attributed_graph import AttributedGraph, Edge
 from vswitchctl.topology.formats.drawn_graph import apply_defaults, has_kinds
 from vswitchctl.topology.formats.foreign_attributes import (
+    CONVERSION,
     UnknownAttributes,
     is_setting,
     is_topology_attribute,
@@ -19,13 +20,11 @@ from vswitchctl.topology.formats.graph_import.hosts import has_host_role
 from vswitchctl.topology.formats.graph_import.notes import Notes
 from vswitchctl.topology.formats.graph_source import topology_data
 from vswitchctl.topology.formats.naming import as_name
+from vswitchctl.topology.formats.own_attributes import nest_attributes
 from vswitchctl.topology.loading.marked_data import MarkedDict, Source, mark, shown
 from vswitchctl.topology.similar_names import list_some
 
-CONVERSION: Final = "graph"
-"""The path of the warnings that say how the topology differs from the graph."""
-
-_COMMON_KEYS: Final = ("name", "description", "kind")
+_COMMON_KEYS: Final = ("name", "description", "kind", "attributes")
 """The keys that other programs use as well, and that an import understands."""
 
 
@@ -38,6 +37,7 @@ def networkx_data(graph: nx.Graph, source: Source) -> MarkedDict | None:
     attributed = _attributed(graph, source)
     if not apply_defaults(attributed, source):
         return None
+    nest_attributes(attributed, source)
     notes = Notes()
     if has_kinds(attributed):
         _complete(attributed, notes)
@@ -106,7 +106,9 @@ def _complete(graph: AttributedGraph, notes: Notes) -> None:
         graph.attributes["name"] = as_name(name)
         notes.add(singular=f"named the topology '{as_name(name)}'", plural="")
     for vertex in graph.vertices.values():
-        has_keys = any(is_topology_attribute("nodes", key) for key in vertex if key != "name")
+        has_keys = any(
+            is_topology_attribute("nodes", key) for key in vertex if key not in ("name", "attributes")
+        )
         if not has_keys and not has_host_role(vertex):
             vertex.put("kind", "bridge", vertex.place)
             notes.add(
