@@ -110,3 +110,36 @@ def test_a_vm_reaches_the_outside_after_init(
     host.virsh("undefine", "vm1")
     stack.cli("destroy", "local", "--yes")
     assert host.succeeds("ping", "-c1", "-W30", SERVER)
+
+
+IPV6_LAN = """
+ip -n lan address add 2001:db8:1::1/64 dev eth0 nodad
+ip address add 2001:db8:1::20/64 dev nic0 nodad
+ip route add default via 2001:db8:1::1
+"""
+
+
+def test_a_vm_gets_ipv6_after_init_if_the_host_has_it(host: Hypervisor, stack: HypervisorStack) -> None:
+    host.run("sh", "-ec", LAN + HOST_SETUPS["static"])
+    assert "auto" not in stack.cli("init", "-")
+    host.run("sh", "-ec", IPV6_LAN)
+    (host.directory / "page").write_text("outside\n" * 20_000)
+    host.run("ip", "netns", "exec", "lan", "busybox", "httpd", "-p", "80", "-h", str(host.directory))
+    routes = host.run("ip", "-6", "route", "show", "default")
+
+    file = host.directory / "topology.yaml"
+    assert "10.2.0.0/24 and IPv6" in stack.cli("init", str(file))
+    assert "warning" not in stack.cli("apply", str(file), "--yes").lower()
+    guest = virt_install(host, "virt-install --network network=vms", "vm1")
+    guest.wait_for(" is ready")
+    assert guest.succeeds("ip link set eth0 up; udhcpc -i eth0 -n -q -t 60 -T 1 -s /lease")
+    download = "wget -q -O - 'http://[2001:db8:1::1]/page' | wc -c"
+    until(lambda: "160000" in guest.run(download)[1], "the VM reaches the outside in IPv6")
+    (address,) = re.findall(r"inet6 (fd\S+)/64", guest.run("ip -6 address show eth0")[1])
+    assert address in guest.run("nslookup vm1.vms.internal")[1]
+    assert "vm1" in host.run("curl", "-sSm30", "--noproxy", "*", f"[{address}]")
+    assert host.run("ip", "-6", "route", "show", "default") == routes
+    until(lambda: stack.call("status").returncode == 0, "all is well")
+    stack.cli("verify")
+    host.virsh("destroy", "vm1")
+    host.virsh("undefine", "vm1")

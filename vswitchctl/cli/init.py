@@ -235,7 +235,8 @@ def _summary_lines(proposal: Proposal, file: Path, schema: Path | None) -> Itera
     if proposal.hosts.addresses:
         yield f"  hosts:   {', '.join(proposal.hosts.addresses)}"
     for name, subnet in zip(network_names(request.template), proposal.subnets, strict=True):
-        yield f"  network: {name}, {subnet}"
+        ipv6 = " and IPv6" if proposal.has_ipv6 else ""
+        yield f"  network: {name}, {subnet}{ipv6}"
     if uplink is not None and outside is not None:
         note = " (the host also uses this device)" if uplink.shared else ""
         yield f"  uplink:  {uplink.device}{note}"

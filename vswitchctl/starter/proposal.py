@@ -60,6 +60,8 @@ class Proposal:
     no_uplink_check: str = ""
     through_host: bool = False
     encryption: EncryptionChoice = field(default_factory=EncryptionChoice)
+    has_ipv6: bool = False
+    """Whether the VMs get IPv6 too. Only a router behind the host can use unique local addresses outside."""
 
     @property
     def checks(self) -> list[str]:
@@ -145,6 +147,7 @@ def propose(
         no_uplink_check=way_out.no_uplink_check,
         through_host=way_out.through_host,
         encryption=encryption,
+        has_ipv6=way_out.through_host and host.has_ipv6_default_route,
     )
 
 

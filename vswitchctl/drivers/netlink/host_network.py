@@ -1,4 +1,4 @@
-"""Read the host's network devices, IPv4 routes and neighbours without root privileges."""
+"""Read the host's network devices, routes and neighbours without root privileges."""
 
 import socket
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,6 +27,9 @@ ARPHRD_ETHER: Final = 1
 RT_TABLE_LOCAL: Final = 255
 """This is the ID of the kernel's local routing table (linux/rtnetlink.h)."""
 
+RTN_UNICAST: Final = 1
+"""This is the type of a route that forwards packets, unlike a blackhole (linux/rtnetlink.h)."""
+
 _VLAN_FILTERING: Final = ("IFLA_LINKINFO", "IFLA_INFO_DATA", "IFLA_BR_VLAN_FILTERING")
 
 
@@ -40,6 +43,7 @@ def read_host_network() -> HostNetwork:
     try:
         with IPRoute() as netlink:
             routes = list(netlink.get_routes(family=socket.AF_INET))
+            ipv6_routes = list(netlink.get_routes(family=socket.AF_INET6))
             neighbours = list(netlink.get_neighbours(family=socket.AF_INET))
     except NetlinkError as error:
         raise OSError(error.code, "cannot read the host's routes and neighbours") from error
@@ -53,7 +57,13 @@ def read_host_network() -> HostNetwork:
         ),
         routes=tuple(path for route in routes for path in _expand_next_hops(route, names)),
         neighbours=frozenset(IPv4Address(row.get("NDA_DST")) for row in neighbours if row.get("NDA_LLADDR")),
+        has_ipv6_default_route=any(map(_is_ipv6_default, ipv6_routes)),
     )
+
+
+def _is_ipv6_default(route: Any) -> bool:
+    """Check the family too, because a kernel without IPv6 answers the request with all other routes."""
+    return bool(route["family"] == socket.AF_INET6 and route["dst_len"] == 0 and route["type"] == RTN_UNICAST)
 
 
 def _text(value: str | bytes | None) -> str:

@@ -52,6 +52,7 @@ class HostNetwork:
     routes: tuple[HostRoute, ...] = ()
     neighbours: frozenset[IPv4Address] = frozenset()
     """The addresses in the host's ARP cache."""
+    has_ipv6_default_route: bool = False
 
     def interface(self, name: str) -> HostInterface | None:
         return next((interface for interface in self.interfaces if interface.name == name), None)
