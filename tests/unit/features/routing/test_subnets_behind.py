@@ -6,6 +6,7 @@ from tests.support.samples.named_vms import member
 from vswitchctl.compiler.endpoints import address_range
 from vswitchctl.features.acl.compile_rules import AclSets, address_term
 from vswitchctl.features.dhcp.return_routes import has_way_back, return_routes
+from vswitchctl.features.routing.plan import HOOKS
 from vswitchctl.model.document.topology import Expect
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.reachability.check import decide_assertions
@@ -75,6 +76,16 @@ def test_only_the_first_nic_of_the_vm_with_the_name_gets_the_subnets():
     assert match_in(topology, "10.244.1.5") == [f"node1:{first.mac}"]
     (acl_set,) = AclSets()(topology, {("db",): 1})
     assert address_term(address_range("10.244.1.0/24")) in acl_set.rules[1].peers
+
+
+def test_the_plan_names_each_rule_and_assertion_that_loses_a_subnet():
+    before = Stored(load_text(SITE.replace("subnets: 192.168.7.0/24", "")).require(), 1, {})
+    assertion = "expect: {never: [{from: outside, to: {interface: 'db1:eth0'}, protocol: tcp, ports: 23}]}"
+    after = load_text(SITE + assertion).require()
+    (warning,) = HOOKS.change_warnings(after, before)
+    users = "rule 3 of ACL 'db', assertion 1 under 'never'"
+    assert warning.message == f"'outside' no longer matches 192.168.7.0/24 in {users}"
+    assert not list(HOOKS.change_warnings(after, Stored(after, 2, {})))
 
 
 def test_the_dns_service_has_a_route_back_to_each_subnet_and_to_no_other():
