@@ -20,7 +20,7 @@ def choose_service(apps: Iterable[Any]) -> ServeBridge:
     """Return the function that serves the connection of a bridge for these apps."""
     has_rest = any(type(app).__name__ == "RestStatsApi" for app in apps)  # Ryu's own class has this name too.
     versions = ProtocolDesc().supported_ofp_version
-    if has_rest and OFP_VERSION in versions and max(versions) > OFP_VERSION:
+    if has_rest and OFP_VERSION in versions and max(versions) != OFP_VERSION:
         return _serve_preferring
     return datapath_connection_factory  # type: ignore[no-any-return]
 
