@@ -121,6 +121,7 @@ def serve_api(
     problem_monitor.find = lambda: find_watched_problems(
         host, peers, local_store, settings, fault_events.detections
     )
+    problem_monitor.record_event = journal.record
     notifier.hand_over = coordinator.wake
     workers: list[BackgroundWorker] = [
         coordinator,

@@ -184,7 +184,7 @@ def test_domains_and_libvirts() -> None:
     assert [(one.kind, one.message) for one in found] == [
         ("session.lost", "silent"),
         ("session.connected", "libvirt at lxc:/// is reachable"),
-        ("domain.gone", "libvirt domain 'vm-gone' no longer exists"),
+        ("domain.gone", "libvirt domain 'vm-gone' is no longer on this host"),
         ("domain.appeared", "libvirt domain 'vm-new' appeared in state 'running'"),
         ("domain.changed", "libvirt domain 'vm-u' changed its state from 'running' to 'paused'"),
     ]

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from vswitchctl.diagnostics.health.affected_endpoints import Endpoints
 from vswitchctl.diagnostics.health.part_counts import count_hidden_parts, count_parts
-from vswitchctl.diagnostics.health.problems import group_faults
+from vswitchctl.diagnostics.health.problems import group_faults, is_lost_host
 from vswitchctl.diagnostics.health.status_subject import Subject
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.identifiers import split_link_number
@@ -117,12 +117,17 @@ def weigh_status(
     update = {
         "healthy": not problems,
         # The sort is stable, so problems with equal numbers stay in the order of their severity.
-        "problems": tuple(sorted(problems, key=lambda problem: problem.endpoints, reverse=True)),
+        "problems": tuple(sorted(problems, key=_weigh, reverse=True)),
         "parts": tuple(count_parts(shown_health, unreported)),
         "unchecked": tuple(view for view in shown_health if view.health is Health.UNCHECKED),
         "subjects": () if subject is None else subject.names,
     }
     return status.model_copy(update=update)
+
+
+def _weigh(problem: ProblemView) -> tuple[bool, int]:
+    """A dead host comes first, because its endpoints are certainly lost, and others may only be at risk."""
+    return is_lost_host(problem), problem.endpoints
 
 
 def mark_outdated_parts(parts: Sequence[PartView], generations: Mapping[str, int]) -> list[PartView]:

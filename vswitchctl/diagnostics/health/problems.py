@@ -51,3 +51,7 @@ def _build_problem(
         explains=tuple(group_by_cause(consequences)),
         conditions=(worst.condition, worst.name, *worst.ports, *worst.networks),
     )
+
+
+def is_lost_host(problem: ProblemView) -> bool:
+    return (problem.kind, problem.severity) == ("host", "down")

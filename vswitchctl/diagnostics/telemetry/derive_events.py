@@ -229,7 +229,9 @@ def _domain_events(previous: Domain | None, current: Domain | None) -> Iterator[
     fields = {"domain": domain.name, "uuid": domain.uuid, "uri": domain.uri}
     if current is None:
         yield NewEvent(
-            EventKind.DOMAIN_GONE, f"libvirt domain '{domain.name}' no longer exists", fields={**fields}
+            EventKind.DOMAIN_GONE,
+            f"libvirt domain '{domain.name}' is no longer on this host",
+            fields={**fields},
         )
     elif previous is None:
         message = f"libvirt domain '{current.name}' appeared in state '{current.state}'"

@@ -54,6 +54,18 @@ def test_a_problem_of_a_new_kind_is_listed_at_once_and_logged_when_it_has_lasted
     assert (site.monitor.problems, site.monitor.checks) == ((), 6)
 
 
+def test_only_a_lost_host_causes_events(site):
+    events = []
+    site.monitor.record_event = events.append
+    lost = problem("host", reason="host hv1 does not reply", hosts=("hv1",))
+    site.check(lost, problem(), times=3)
+    site.check(times=2)
+    assert [(event.kind, event.message) for event in events] == [
+        ("host.lost", "host hv1 does not reply"),
+        ("host.back", "host hv1 replies again"),
+    ]
+
+
 def test_a_passing_problem_is_not_logged(site):
     assert site.check(problem()) + site.check() + site.check(problem()) == []
 
