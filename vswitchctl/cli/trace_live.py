@@ -17,6 +17,13 @@ EXIT_BLOCKED = 2
 
 COLUMNS = ("PACKETS", "PER SECOND", "FROM", "PACKET", "TABLE", "VERDICT")
 
+_NOUNS = {
+    **dict.fromkeys(("tcp", "udp", "sctp", "icmp", "tcp6", "udp6", "sctp6", "icmp6", "nw_proto"), "protocol"),
+    **dict.fromkeys(("nw_src", "ipv6_src", "arp_spa"), "source address"),
+    **dict.fromkeys(("nw_dst", "ipv6_dst", "arp_tpa"), "destination address"),
+    **dict.fromkeys(("tcp_dst", "udp_dst", "sctp_dst"), "destination port"),
+}
+
 MAX_ROWS = 100
 """The maximum number of rows in the live table of dropped packets.
 
@@ -70,9 +77,20 @@ def _on_host(view: DroppedPacket) -> str:
     return f" on host {view.host}" if view.host else ""
 
 
+def _describe_varying(view: DroppedPacket) -> str:
+    """Name the headers in which the counted packets need not be like the first one."""
+    first = view.packet.split(",")
+    shared = view.shared.split(",") if view.shared else first  # Allowance for 0.14.0: It lacks the field.
+    names = [word.partition("=")[0] for word in first if word not in shared]
+    nouns = dict.fromkeys(_NOUNS[name] for name in names if name in _NOUNS)
+    return f"later packets may differ in their {', '.join(nouns)}" if nouns else ""
+
+
 def _format_counters(view: DroppedPacket) -> str:
     count = counted(view.packets, "packet")
     clauses = [f"{count}, {view.packets_per_second:g} per second"]
+    if varying := _describe_varying(view):
+        clauses.append(varying)
     if view.left_out:
         clauses.append(f"{view.left_out} more kinds of dropped packets are not shown")
     return "; ".join(clauses)
@@ -102,7 +120,7 @@ def _build_table(rows: dict[tuple[str, str, str], DroppedPacket]) -> Table:
             str(view.packets),
             f"{view.packets_per_second:g}",
             view.entered,
-            view.packet,
+            f"{view.packet}\n{_describe_varying(view)}".strip(),
             f"{view.bridge} {view.table}{_on_host(view)}",
             view.sentence,
         )

@@ -81,6 +81,14 @@ _IPV6_TUPLE_PORTS = re.compile(r"(ct_tuple6\([^)]*)src_port=([^,]*),dst_port=")
 _CONNECTION_PORT = re.compile(r"ct_tuple[46]\([^)]*(?:tp_dst|dst_port)=(\d+)\)")
 """The destination port of a megaflow's connection, if it has no mask."""
 
+_CONNECTION_PROTOCOL = re.compile(r"ct_tuple[46]\([^)]*proto=\d+[,)]")
+
+_WITHOUT_PROTOCOL = {
+    **dict.fromkeys(("tcp", "udp", "sctp", "icmp"), "ip"),
+    **dict.fromkeys(("tcp6", "udp6", "sctp6", "icmp6"), "ipv6"),
+}
+"""The keyword of ovs-fields(7) that says the same about a packet, except for its IP protocol."""
+
 _ARP_REPLY = "2"
 _NEIGHBOUR_ADVERTISEMENT = "136"
 """The opcode of RFC 826 and the ICMPv6 type of RFC 4861, as a trace prints them."""
@@ -240,10 +248,10 @@ class LiveService:
             # Ignore drops in the `nat_fragments` table, which only discards duplicate IP fragments.
             return None
         fields = headers_of_drop(dropping, traced)
-        tag = vlan_of(traced.flow)
-        if tag:
-            fields["dl_vlan"] = tag
-        if not selection.fits(fields, sender):
+        shared = shared_headers(dropping.flow, traced)
+        if tag := vlan_of(traced.flow):
+            fields["dl_vlan"] = shared["dl_vlan"] = tag
+        if not selection.fits(shared, sender):
             return None
         walk = _build_walk(names, traced, dropping, sender)
         last = walk.ends[0]
@@ -254,6 +262,7 @@ class LiveService:
         return DroppedPacket(
             time=datetime.now(UTC),
             packet=flow_text(fields),
+            shared=flow_text(shared),
             entered=sender.end,
             topology=sender.topology.name,
             tenant=sender.tenant,
@@ -315,24 +324,32 @@ def is_reply_to_probe(traced: Traced) -> bool:
 
 
 def headers_of_drop(dropping: DroppingFlow, traced: Traced) -> Headers:
-    """Return the headers of the packets that a datapath flow dropped.
+    """Return the headers of a datapath flow's first packet, which only the userspace datapath keeps whole."""
+    if dropping.kind == "netdev":
+        return without_keys(headers(traced.flow), _HIDDEN_FIELDS)
+    return shared_headers(dropping.flow, traced)
+
+
+def shared_headers(flow: Megaflow, traced: Traced) -> Headers:
+    """Return the headers that all packets of a datapath flow have in common.
 
     If only some bits of a header are known, the header has the form VALUE/MASK.
     """
     fields = without_keys(headers(traced.flow), _HIDDEN_FIELDS)
-    if dropping.kind == "netdev":  # The userspace datapath reports complete header values, without masks.
-        return fields
-    skipped = wildcarded(dropping.flow.key)
-    masks = partly_masked(dropping.flow.key)
+    skipped = wildcarded(flow.key)
+    masks = partly_masked(flow.key)
     non_contiguous = {name for name, mask in masks.items() if mask == ""}
     known = {
         name: f"{text}/{masks[name]}" if name in masks else text
         for name, text in fields.items()
         if name not in skipped and name not in non_contiguous
     }
-    # The ACLs match the port of the connection, which is that of its first packet unless NAT has changed it.
-    port = _CONNECTION_PORT.search(dropping.flow.key)
-    if port and "ct_state=new|trk," in traced.flow:
+    # The ACLs match the protocol and the port of the connection, which are those of its first packet unless
+    # NAT has changed the port.
+    is_new = "ct_state=new|trk," in traced.flow
+    if "nw_proto" in skipped and not (is_new and _CONNECTION_PROTOCOL.search(flow.key)):
+        return {_WITHOUT_PROTOCOL.get(name, name): text for name, text in known.items()}
+    if is_new and (port := _CONNECTION_PORT.search(flow.key)):
         known |= {name: port[1] for name in ("tcp_dst", "udp_dst", "sctp_dst") if name in fields}
     return known
 

@@ -8,6 +8,7 @@ from vswitchctl.model.views.common import OnHost, View
 from vswitchctl.model.views.verify import CellView, EndpointsView, TrafficView
 
 TrafficVerdict = Literal["allowed", "audited", "blocked", "rejected", "dropped"]
+Varying = Literal["source", "to", "protocol", "port"]
 
 
 class ObservedTraffic(View):
@@ -22,6 +23,9 @@ class ObservedTraffic(View):
     to_address: str = Field("", description="The destination IP address. Empty if it is unknown.")
     protocol: str = Field("", description="The protocol, such as 'tcp', 'arp' or '47'. Empty if unknown.")
     port: int | None = Field(None, description="The destination port, if the datapath has recorded it.")
+    varying: tuple[Varying, ...] = Field(
+        (), description="The facts that are only those of the first packet, so that later packets may differ."
+    )
     verdict: TrafficVerdict = Field(
         description="The verdict. `audited` means that the traffic passes only because of audit mode."
     )

@@ -13,6 +13,7 @@ from vswitchctl.diagnostics.tracing.live_drops import (
     headers_of_drop,
     is_flood_without_receivers,
     is_reply_to_probe,
+    shared_headers,
 )
 from vswitchctl.diagnostics.tracing.live_filter import LiveFilter
 from vswitchctl.errors import NotFound, UserError
@@ -108,8 +109,9 @@ def test_the_kernels_datapath_tells_a_subnet_and_not_an_address_that_nothing_use
     kernels, own = (
         headers_of_drop(DroppingFlow(kind, flow, 1, 1, 1), TRACED) for kind in ("system", "netdev")
     )
-    assert kernels == {"icmp": "", "dl_src": "02:00:00:00:00:01", "nw_src": "10.1.0.64/26"}
+    assert kernels == {"ip": "", "dl_src": "02:00:00:00:00:01", "nw_src": "10.1.0.64/26"}
     assert own["nw_src"] == "10.1.0.64" and "nw_dst" in own, "the userspace one has the first packet's"
+    assert shared_headers(flow, TRACED) == kernels
 
 
 @pytest.mark.parametrize(
