@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import FAILED_REQUEST, served_ui, show
+from tests.support.browser import FAILED_REQUEST, rows, served_ui, show
 from tests.support.browser_editor import (
     button,
     downloaded_text,
@@ -89,6 +89,7 @@ def test_two_rules_at_one_place_are_merged_and_a_contradiction_is_marked(
         run_script(shop, f"vswitchctl export shop | sed s/80/82/ >{file}; vswitchctl apply {file} --yes")
         button(page, "Merge both changes").click()
         assert re.search(r"<<< yours\n.*81}\n=+\n.*82}\n>+ applied\n.*443.*\n.*22}", downloaded_text(page))
+        expect(page.get_by_role("main")).to_contain_text("Your edits conflict with the applied change")
         button(page, "Discard the edits").click()  # The browser's question is declined.
         expect(editor(page)).to_contain_text("ports: 81")
 
@@ -137,3 +138,68 @@ def test_an_undo_notices_a_confirmation_and_can_follow_a_restore(shop: Stack, br
         button(page, "Undo the last change").click()
         undo.click()
         expect(dialog).to_contain_text("Topology shop was destroyed")
+
+
+def test_an_opened_file_belongs_to_the_topology_that_it_names(shop: Stack, browser: Browser) -> None:
+    text = "name: other\nnodes:\n  br1: {kind: bridge}  # The only bridge."
+    with page_of(browser, shop) as page:
+        open_editor(page)
+        file = {"name": "other.yaml", "mimeType": "", "buffer": text.encode()}
+        page.locator("input[type=file]").set_input_files(file)
+        expect(page.get_by_label("Topology", exact=True).locator(":checked")).to_have_text(
+            "New topology (edited)"
+        )
+        editor(page).press("Control+End")
+        editor(page).press("Enter")
+        run_script(shop, ADD_RULE)
+        preview(page)
+        button(page, "Cancel").click()
+        expect(button(page, "Merge both changes")).to_have_count(0)
+        assert downloaded_text(page) == f"{text}\n  "
+
+
+def test_an_older_file_names_the_file_that_it_may_undo(shop: Stack, browser: Browser, tmp_path: Path) -> None:
+    (tmp_path / "newer.yaml").write_text(SITE + MY_RULE)
+    shop.apply(tmp_path / "newer.yaml")
+    with page_of(browser, shop) as page:
+        open_editor(page)
+        page.locator("input[type=file]").set_input_files(tmp_path / "shop.yaml")
+        expect(editor(page)).not_to_contain_text("ports: 22")
+        expect(preview(page)).to_contain_text(
+            re.compile(r"Generation \d+ by .* is newer than your file.*ACL web")
+        )
+
+
+def test_every_rollback_stays_on_display_and_a_change_that_timed_out_needs_a_timer(
+    shop: Stack, browser: Browser, tmp_path: Path
+) -> None:
+    (tmp_path / "mine.yaml").write_text(SITE + MY_RULE)
+    with page_of(browser, shop) as page:
+        open_editor(page)
+        run_script(shop, f"vswitchctl apply {tmp_path}/mine.yaml --yes --no-wait --confirm 1")
+        timed_out = page.get_by_text("was not confirmed in time, so it was rolled back")
+        expect(timed_out).to_be_visible()
+
+        show(page, "history")
+        button(page, "Undo the last change").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog).to_contain_text("comes back only with a timer")
+        expect(dialog.get_by_role("option", name="Apply without a timer")).to_be_disabled()
+        button(dialog, "Apply").click()
+        expect(dialog.get_by_role("timer")).to_be_visible()
+        button(dialog, "Decide later").click()
+        assert "ports: 22" in run_script(shop, "vswitchctl export shop")
+
+        run_script(shop, "vswitchctl rollback shop --yes")
+        page.reload()
+        by_hand = page.get_by_text("Topology shop was rolled back by")
+        expect(by_hand).to_be_visible()
+        expect(timed_out).to_be_visible()
+        button(page, "Dismiss").first.click()
+        page.reload()
+        expect(timed_out).to_be_visible()
+        expect(by_hand).to_have_count(0)
+
+        button(rows(page, "History").filter(has_text="timed out").first, "Diff").click()
+        button(page, "Open in the editor").click()
+        assert downloaded_text(page) == SITE + MY_RULE

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser import FAILED_REQUEST, rows, show
-from tests.support.browser_editor import button
+from tests.support.browser_editor import apply_and_keep, button
 from tests.support.browser_forms import change_with_form, fill_form, finish_deletion
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of, run_script
@@ -123,3 +123,32 @@ def test_a_broken_assertion_shows_its_reason(stack: Stack, browser: Browser, tmp
         fill_form(page, {"Source": "The outside", "Destination": "Network", "Destination network": "vms"})
         button(page, "Preview the changes").click()
         expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("is broken: ")
+
+
+def test_a_form_neither_loses_a_router_nor_keeps_a_last_denial(
+    stack: Stack, browser: Browser, tmp_path: Path
+) -> None:
+    site = SITE.replace(
+        "    - {direction: in, action: allow, from: {network: vms}}   # The neighbours.\n", ""
+    )
+    (tmp_path / "shop.yaml").write_text(site)
+    stack.cli("apply", str(tmp_path / "shop.yaml"), "--yes", "--no-wait")
+    with page_of(browser, stack) as page:
+        show(page, "networks")
+        button(page, "Change network vms").click()
+        fill_form(page, {"Router": "none"})
+        expect(page.get_by_role("dialog")).to_contain_text(
+            "would be deleted with its nat, outside and routes"
+        )
+        expect(button(page, "Preview the changes")).to_be_disabled()
+        button(page, "Cancel").click()
+
+        show(page, "acls")
+        button(page, "Delete rule 1 of ACL vms").click()
+        expect(button(page, "Apply")).to_be_visible()
+        for consent in page.get_by_role("dialog").get_by_role("checkbox").all():
+            consent.check()
+        apply_and_keep(page)
+        assert "action: deny" not in run_script(stack, "vswitchctl export shop")
+        change_with_form(page, "Add rule", {"ACL": "vms", "Action": "deny", "Protocol": "any"})
+    assert "{direction: in, action: deny}" in run_script(stack, "vswitchctl export shop")

@@ -10,7 +10,14 @@ from vswitchctl.cli.apply import TIMEOUT, confirm, finish
 from vswitchctl.cli.apply_faults import print_faults
 from vswitchctl.cli.common import complete, context
 from vswitchctl.cli.common.context import JsonOption, OutOrFormatOption, TimeoutOption, WaitOption, YesOption
-from vswitchctl.cli.common.output import note_line, print_document, print_json, print_lines, print_table
+from vswitchctl.cli.common.output import (
+    note_line,
+    print_document,
+    print_json,
+    print_lines,
+    print_table,
+    warning_line,
+)
 from vswitchctl.cli.common.output_file import printed_to
 from vswitchctl.cli.common.topology_argument import only_topology
 from vswitchctl.cli.history_text import describe_impact, describe_periods, format_time
@@ -227,7 +234,10 @@ def rollback(
     The command shows the plan, and asks for confirmation before it changes anything.
     """
     with context.client(ctx) as client:
-        number = to if to is not None else _previous_generation(name, client.history(name))
+        views = client.history(name)
+        number = to if to is not None else _previous_generation(name, views)
+        if any(view.generation == number and view.timed_out for view in views):
+            warning_line(f"generation {number} was not confirmed in time, and a rollback has no timer")
         plan = client.plan(client.generation(name, number))
         confirm(plan, f"Roll '{name}' back to generation {number}?", yes, json, verbose)
         operation = client.rollback(name, number, expected_generation=plan.generation)

@@ -183,6 +183,23 @@ def test_a_comment_reaches_all_hosts_touches_no_flow_and_obeys_the_timer(page: P
 
 
 @pytest.mark.usefixtures("commented")
+def test_a_rollback_on_another_host_is_reported_until_it_is_dismissed(page: Page, site: Lab) -> None:
+    show(page, "edit/site")
+    replace_text(page, COMMENTED.replace("6379", "6380"))
+    button(preview(page), "Apply").click()
+    button(page, "Decide later").click()
+    site.run("hv3", "vswitchctl", "rollback", "site", "--yes")
+    notice = page.get_by_text("Topology site was rolled back by")
+    expect(notice).to_be_visible()
+    expect(page.get_by_role("timer")).to_have_count(0)
+    apply_file(site, COMMENTED + "# A later change.\n")
+    page.reload()
+    expect(notice).to_be_visible()
+    button(page, "Dismiss").click()
+    expect(notice).to_have_count(0)
+
+
+@pytest.mark.usefixtures("commented")
 def test_the_countdown_says_what_the_rollback_interrupts(page: Page, site: Lab) -> None:
     document = yaml.safe_load(COMMENTED)
     interface = {"network": "db", "ip": "10.2.0.99/24"}

@@ -9,6 +9,7 @@ from tests.support.browser import open_page
 from tests.support.browser_editor import button, editor
 from tests.support.waiting import until
 from vswitchctl.model.views.tokens import NewToken, Role
+from vswitchctl.runtime.time_scale import scaled
 
 pytestmark = pytest.mark.full  # These tests need Chromium.
 
@@ -57,6 +58,24 @@ def test_a_draft_returns_only_to_its_author_and_ends_with_a_logout(browser, api)
         with page.expect_event("load"):
             button(page, "Log out").click()
         assert "vswitchctl.draft" not in read_storage(page)
+
+
+def test_a_draft_returns_after_its_token_has_expired(browser, api) -> None:
+    lasting = api.tokens.create(NewToken(name="setup", role=Role.OPERATOR)).secret
+    with api.client(lasting) as http:
+        text, headers = "name: small\nnodes: {br0: {kind: bridge}}\n", {"content-type": "application/yaml"}
+        http.put("/topologies/small?wait=20&file=s.yaml", content=text, headers=headers).raise_for_status()
+    brief = api.tokens.create(NewToken(name="carol", role=Role.OPERATOR, lifetime=round(scaled(8))))
+    link = f"{api.url}/ui/#edit/small"
+    with open_page(browser, link, brief.secret, ["status of 401", "net::ERR_.*/api/"]) as page:
+        type_line(page, NOTE)
+        expect(page.get_by_role("alert")).to_contain_text("expired", timeout=1000 * scaled(40))
+        expect(page.get_by_role("main")).to_contain_text("Your edits return")
+        (expired,) = (token for token in api.tokens.tokens() if token.name == "carol")
+        api.tokens.revoke(expired.id)
+        page.get_by_label("Token").fill(api.tokens.create(NewToken(name="carol", role=Role.OPERATOR)).secret)
+        page.get_by_label("Token").press("Enter")
+        expect(editor(page)).to_contain_text(NOTE)
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 A generation may also store a text, which is the topology file that was applied (see `text_rows.py`).
 """
 
+import re
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -34,6 +35,11 @@ NEW_GENERATION = "next"
 INDIRECT = "indirect:"
 """The prefix of the digest of a text that was applied by the web UI or by a rollback."""
 
+UNCONFIRMED = "not confirmed in time: "
+"""The prefix of a summary, which in all releases is the only stored mark of a timer's rollback."""
+
+_TIMER_SUMMARY = re.compile(rf"{UNCONFIRMED}(to generation (?P<restored>\d+): )?")
+
 
 @dataclass(frozen=True, slots=True)
 class StoredHistory:
@@ -60,6 +66,7 @@ class StoredHistory:
         return self.latest == generation and not self.destroyed
 
     def views(self) -> tuple[Generation, ...]:
+        timed_out = self._find_timed_out()
         return tuple(
             Generation(
                 number,
@@ -70,9 +77,23 @@ class StoredHistory:
                 row.by,
                 has_text=bool(row.text_digest),
                 is_from_file=is_file_digest(row.text_digest),
+                by_timer=row.summary.startswith(UNCONFIRMED),
+                timed_out=number in timed_out,
             )
             for number, row in self.rows.items()
         )
+
+    def _find_timed_out(self) -> set[int]:
+        """Return the generations that a timer has undone. It destroys a topology that was never confirmed."""
+        timed_out = set[int]()
+        last_destroy = 0
+        for number, row in self.rows.items():
+            if undone := _TIMER_SUMMARY.match(row.summary):
+                restored = int(undone["restored"] or last_destroy)
+                timed_out.update(earlier for earlier in self.rows if restored < earlier < number)
+            if row.kind == "destroy":
+                last_destroy = number
+        return timed_out
 
     def last_text_row(self, number: int) -> Any:
         """Return the row with the last text up to a generation, or None if the topology has had none."""

@@ -46,6 +46,7 @@ from vswitchctl.intent.topologies.history import (
     undo_patch,
 )
 from vswitchctl.intent.topologies.history_rows import (
+    UNCONFIRMED,
     Step,
     StoredHistory,
     add_generation_operations,
@@ -437,7 +438,7 @@ def _amend_history(
 
 def unconfirmed_prefix(unconfirmed: bool) -> str:
     """Return the text that marks an automatic rollback in the history."""
-    return "not confirmed in time: " if unconfirmed else ""
+    return UNCONFIRMED if unconfirmed else ""
 
 
 def unknown_topology(name: str) -> NotFound:

@@ -16,6 +16,7 @@ const OPTIONS = {
   copy_disks: "Copy the disks that are not on shared storage.",
   tls: "Encrypt with QEMU's certificates instead of a tunnel through libvirt.",
   plain: "Do not encrypt. Anyone on the network between the hosts can read the memory and the disks.",
+  force: "Accept the risks for which the migration would be refused.",
   compressed: "Compress the memory during the transfer.",
   auto_converge: "Slow the VM down if it changes its memory faster than it can be copied.",
   post_copy: "Use post-copy. If the network fails during the transfer, the VM can be lost.",
@@ -32,7 +33,9 @@ function TransferOptions() {
         {Object.entries(OPTIONS).map(([name, text]) => (
           <label class="option">
             <input type="checkbox" name={name} />
-            {text}
+            <span>
+              {text} <span class="soft mono">--{name.replace("_", "-")}</span>
+            </span>
           </label>
         ))}
         <label class="field">

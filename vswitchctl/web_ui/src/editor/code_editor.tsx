@@ -1,7 +1,13 @@
 /** CodeMirror, set up for topology files. */
 
 import { autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
-import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
+import {
+  defaultKeymap,
+  history,
+  historyKeymap,
+  indentWithTab,
+  insertNewlineKeepIndent,
+} from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
 import { bracketMatching, foldGutter, foldKeymap } from "@codemirror/language";
 import { type Diagnostic, lintGutter, setDiagnostics } from "@codemirror/lint";
@@ -29,6 +35,13 @@ interface Props {
   target: { line: number } | undefined;
   onChange(text: string): void;
   onLineClick(line: number): void;
+}
+
+/** The YAML mode indents by the syntax tree, in which a trailing comment stands outside its block. */
+function breakAfterComment(view: EditorView): boolean {
+  const { head } = view.state.selection.main;
+  const line = view.state.doc.lineAt(head);
+  return /\s#/.test(line.text.slice(0, head - line.from)) && insertNewlineKeepIndent(view);
 }
 
 function createView(host: HTMLElement, props: { current: Props }): EditorView {
@@ -60,6 +73,7 @@ function createView(host: HTMLElement, props: { current: Props }): EditorView {
         override: [(context) => completeFromSchema(props.current.schema ?? {}, context)],
       }),
       keymap.of([
+        { key: "Enter", run: breakAfterComment },
         ...closeBracketsKeymap,
         ...defaultKeymap,
         ...searchKeymap,

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { api } from "../api/client";
 import { Notice } from "../components";
+import { asSentence } from "../format";
 import { status } from "../state/health";
 import { refresh } from "../state/resource";
 import { clockOffset, isOperator } from "../state/session";
@@ -26,7 +27,9 @@ function describeRollback(topology: string, generation: number): string {
     (pending) => pending.topology === topology && pending.generation === generation,
   );
   const messages = rollback?.interruptions?.map((interruption) => interruption.message) ?? [];
-  const sentences = messages.slice(0, MAX_INTERRUPTIONS).map((message) => ` The rollback ${message}.`);
+  const sentences = messages
+    .slice(0, MAX_INTERRUPTIONS)
+    .map((message) => ` ${asSentence(`The rollback ${message}`)}`);
   if (messages.length > MAX_INTERRUPTIONS)
     sentences.push(` It causes ${messages.length} interruptions in all.`);
   return sentences.join("");

@@ -9,6 +9,10 @@ export interface Draft extends TextFile {
   base?: AppliedFile;
   /** Whether the text began as a file on the user's computer, which may lack later changes. */
   isOwnFile?: boolean;
+  /** The time at which that file was last modified. */
+  savedAt?: number;
+  /** The generation that the text began as, if the timer has rolled that one back. */
+  timedOut?: number;
 }
 
 /** The length of an initialization vector for AES-GCM (NIST SP 800-38D, section 8.2). */

@@ -23,15 +23,19 @@ import {
   loadStarter,
   readLocalFile,
 } from "./files";
-import { proposeOwnFile, proposeText } from "./proposals";
+import { CONFLICT_MARKER, mergeTexts } from "./merge";
+import { proposeDraft } from "./proposals";
 import { ReviewDialog } from "./review_dialog";
-import { followLine, mergeTexts } from "./text_changes";
+import { followLine } from "./text_changes";
+import { readName } from "./yaml_values";
 
 const CHECK_DELAY_MS = 500;
 const MAX_LISTED_FINDINGS = 200;
 
 /** The name of a new topology in the address. No real topology can have this name. */
 const NEW_TOPOLOGY = "~new";
+
+const withMark = (name: string, label: string) => (drafts.value.has(name) ? `${label} (edited)` : label);
 
 export function Editor() {
   const all = topologies.data.value;
@@ -43,7 +47,7 @@ export function Editor() {
         {topologies.error.value ? <Failure error={topologies.error.value} /> : <Loading />}
       </View>
     );
-  firstName.current ||= all[0]?.name ?? NEW_TOPOLOGY;
+  firstName.current ||= [...drafts.value.keys()][0] ?? all[0]?.name ?? NEW_TOPOLOGY;
   const name = requested || firstName.current;
   return (
     <TopologyEditor key={name} name={name} generation={all.find((view) => view.name === name)?.generation} />
@@ -62,8 +66,10 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   const appliedName = useRef(name);
   const fileInput = useRef<HTMLInputElement>(null);
   const task = useTask();
-  const isOutdated =
+  const hasOldBase =
     draft?.base && (!generation || (applied && draft.base.generation !== applied.generation));
+  // A text that the user has renamed leaves this topology as it is.
+  const isOutdated = hasOldBase && (readName(draft.text) ?? name) === name;
   // The reply to an apply can get lost, so a draft also ends when its text turns out to be stored.
   useEffect(() => {
     if (isOutdated && draft.text === applied?.text) setDraft(name, undefined);
@@ -74,8 +80,15 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
   async function openFile(input: HTMLInputElement) {
     const file = input.files?.[0];
     input.value = ""; // Otherwise, choosing the same file again would cause no event.
-    if (!file || (draft && !confirm(`Replace your edits with the file ${file.name}?`))) return;
-    setDraft(name, { ...(await readLocalFile(file)), base: applied, isOwnFile: true });
+    if (!file) return;
+    const opened = await readLocalFile(file);
+    const described = (await checkText(opened)).document?.topology.name ?? readName(opened.text) ?? name;
+    const exists = topologies.data.value?.some((view) => view.name === described);
+    const owner = exists ? described : NEW_TOPOLOGY;
+    if (drafts.value.has(owner) && !confirm(`Replace your edits with the file ${file.name}?`)) return;
+    const base = exists ? await loadFile(owner) : undefined;
+    setDraft(owner, { ...opened, base, isOwnFile: true, savedAt: file.lastModified });
+    navigate(href(["edit", owner]));
   }
   function finishApply(topology: string) {
     appliedName.current = topology;
@@ -94,9 +107,9 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
         onChange={(event) => navigate(href(["edit", event.currentTarget.value]))}
       >
         {[...names].map((other) => (
-          <option value={other}>{other}</option>
+          <option value={other}>{withMark(other, other)}</option>
         ))}
-        <option value={NEW_TOPOLOGY}>New topology</option>
+        <option value={NEW_TOPOLOGY}>{withMark(NEW_TOPOLOGY, "New topology")}</option>
       </select>
       <input
         hidden
@@ -126,6 +139,12 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
         <Notice tone="warn">A reload would lose your edits, so download them: {storageError.value}</Notice>
       )}
       {isOutdated && !reviewed && <Conflict name={name} draft={draft} applied={applied} />}
+      {draft && CONFLICT_MARKER.test(draft.text) && (
+        <Notice tone="warn">
+          Your edits conflict with the applied change. Each conflict begins with the line “{"<<<<<<<"} yours”,
+          and has both versions. Keep what you want of them, and delete the three lines with markers.
+        </Notice>
+      )}
       {applied && !applied.original && shown?.file === applied.file && (
         <Notice tone="info">
           This text is regenerated from the stored topology, and has no comments. {applied.reason}
@@ -143,7 +162,7 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
       {reviewed && (
         <ReviewDialog
           title="Review the changes"
-          propose={() => (reviewed.isOwnFile ? proposeOwnFile : proposeText)(reviewed, reviewed.base)}
+          propose={() => proposeDraft(reviewed)}
           onApplied={finishApply}
           onClose={closeReview}
         />

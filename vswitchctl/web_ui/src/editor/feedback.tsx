@@ -39,6 +39,27 @@ export function Failure({ error }: { error: unknown }) {
   );
 }
 
+export function Dismissible({
+  tone,
+  text,
+  onDismiss,
+}: {
+  tone: "warn" | "bad";
+  text: string;
+  onDismiss(): void;
+}) {
+  return (
+    <Notice tone={tone}>
+      <div class="row notice-actions">
+        <span>{text}</span>
+        <button class="small" onClick={onDismiss}>
+          Dismiss
+        </button>
+      </div>
+    </Notice>
+  );
+}
+
 /** Show warnings as sentences. An inner list has the warnings of one kind. */
 export function Warnings({ warnings }: { warnings: (string | string[])[] }) {
   if (!warnings.length) return null;

@@ -7,12 +7,14 @@ import { saveFile } from "../api/streams";
 import { Badge, Dialog, Loading, Notice, Table, View } from "../components";
 import { formatTime } from "../format";
 import { revision, useQuery } from "../state/resource";
+import { href, navigate } from "../state/router";
 import { isOperator } from "../state/session";
 import { DiffView } from "./diff_view";
-import { Failure } from "./feedback";
+import { drafts, setDraft } from "./drafts";
+import { Failure, useTask } from "./feedback";
 import { baseName, encodeText, loadFile, loadHistory } from "./files";
 import { closeDialog, openDialog } from "./open_dialog";
-import { proposeRollback } from "./proposals";
+import { draftOfGeneration, proposeRollback } from "./proposals";
 import { ReviewDialog, UndoDialog } from "./review_dialog";
 
 const MAX_CHANGES = 1000;
@@ -75,7 +77,8 @@ export function History() {
           { title: "Generation", value: (change) => change.generation, render: generationCell, width: 1.4 },
           {
             title: "Change",
-            value: ({ kind, summary }) => (kind === "rollback" ? `rollback ${summary}` : summary),
+            value: ({ kind, summary, by_timer }) =>
+              kind === "rollback" && !by_timer ? `rollback ${summary}` : summary,
             width: 3,
             wraps: true,
             onPhone: "leads",
@@ -102,10 +105,11 @@ export function History() {
   );
 }
 
-function generationCell({ generation, kind, current, confirm_by: deadline }: Change) {
+function generationCell({ generation, kind, current, timed_out, confirm_by: deadline }: Change) {
   return (
     <>
       {generation} {kind === "destroy" && <Badge tone="neutral">destroyed</Badge>}
+      {timed_out && <Badge tone="warn">timed out</Badge>}
       {current && <Badge tone={deadline ? "warn" : "info"}>{deadline ? "unconfirmed" : "current"}</Badge>}
     </>
   );
@@ -122,15 +126,25 @@ function ChangeDialog({ change: { topology, generation }, onClose }: { change: C
     ]);
   }, []);
   const [before, after] = data ?? [];
+  const task = useTask();
+
+  async function edit() {
+    if (drafts.value.has(topology) && !confirm(`Replace your edits with generation ${generation}?`)) return;
+    setDraft(topology, await draftOfGeneration(topology, generation));
+    navigate(href(["edit", topology]));
+  }
   const footer = after && (
-    <button onClick={() => saveFile(baseName(after.file), new Blob([encodeText(after)]))}>
-      Download this generation
-    </button>
+    <>
+      <button onClick={() => saveFile(baseName(after.file), new Blob([encodeText(after)]))}>
+        Download this generation
+      </button>
+      <button onClick={() => task.run(edit)}>Open in the editor</button>
+    </>
   );
   return (
     <Dialog wide title={`Generation ${generation} of topology ${topology}`} onClose={onClose} footer={footer}>
       <div class="review">
-        <Failure error={error} />
+        <Failure error={error || task.error} />
         {data?.map(
           (file) =>
             file?.original === false && (

@@ -1,17 +1,17 @@
 /** The views and buttons that change a topology. Their code is loaded when it is first used. */
 
-import { signal } from "@preact/signals";
 import { Eye, ListChecks, Plus } from "lucide-preact";
 import { useLayoutEffect } from "preact/hooks";
 import { Card, Notice, View } from "../components";
-import { asSentence, count } from "../format";
+import { count } from "../format";
 import { listSome } from "../forms/names";
-import { events } from "../state/events";
 import { adoptable, interfaces, portGroups, topologies } from "../state/inventory";
 import { type ObjectRef, route } from "../state/router";
 import { isOperator, isTenant } from "../state/session";
 import { Confirmation } from "./confirmation";
+import { Dismissible } from "./feedback";
 import { closeDialog, lazy, openDialog, unseenFailure } from "./open_dialog";
+import { RollbackNotices } from "./rollback_notices";
 import "./editor.css";
 
 const Editor = lazy(async () => (await import("./editor_view")).Editor);
@@ -93,38 +93,6 @@ export function TopologyActions({ object }: { object: ObjectRef }) {
   );
 }
 
-const SEEN_ITEM = "vswitchctl.rollback";
-
-/** The time of the last rollback by a timer that the user has dismissed. */
-const seenRollback = signal(localStorage.getItem(SEEN_ITEM) ?? "0");
-
-function Dismissible({ tone, text, onDismiss }: { tone: "warn" | "bad"; text: string; onDismiss(): void }) {
-  return (
-    <Notice tone={tone}>
-      <div class="row notice-actions">
-        <span>{text}</span>
-        <button class="small" onClick={onDismiss}>
-          Dismiss
-        </button>
-      </div>
-    </Notice>
-  );
-}
-
-/** Report the rollbacks by a timer, until they are dismissed or another change follows them. */
-function TimerRollbacks() {
-  const expired = events.value?.filter(({ kind, time, topology, fields }) => {
-    if (kind !== "confirmation.expired" || Date.parse(time) <= Number(seenRollback.value)) return false;
-    const current = topologies.data.value?.find(({ name }) => name === topology)?.generation ?? 0;
-    return current <= Number(fields?.generation) + 1;
-  });
-  if (!expired?.length) return null;
-  const text = `${expired.map(({ message }) => asSentence(message)).join(" ")} History has the undone text.`;
-  const dismiss = () =>
-    localStorage.setItem(SEEN_ITEM, (seenRollback.value = String(Date.parse(expired[0].time))));
-  return <Dismissible tone="warn" text={text} onDismiss={dismiss} />;
-}
-
 /** Show the changes that await confirmation, and the open dialog. The shell puts this above every view. */
 export function PendingConfirmations() {
   useLayoutEffect(() => closeDialog, [route.value.view]);
@@ -149,7 +117,7 @@ export function PendingConfirmations() {
             </Confirmation>
           ),
       )}
-      <TimerRollbacks />
+      {!isTenant.value && <RollbackNotices />}
       {unseenFailure.value && (
         <Dismissible tone="bad" text={unseenFailure.value} onDismiss={() => (unseenFailure.value = "")} />
       )}

@@ -79,7 +79,9 @@ export function PlanSummary({ plan }: { plan: Schemas["PlanView"] }) {
         <Notice tone="warn">The change will end the open connections that are no longer allowed.</Notice>
       )}
       {!!impact?.replugged.length && (
-        <Notice tone="warn">The change reconnects these interfaces: {impact.replugged.join(", ")}.</Notice>
+        <Notice tone="warn">
+          The change disconnects or modifies the ports of: {impact.replugged.join(", ")}.
+        </Notice>
       )}
       <Entries
         name="hits"

@@ -2,7 +2,8 @@
 
 import { api, ApiError, body, type Schemas } from "../api/client";
 import { asSentence } from "../format";
-import { isOperator } from "../state/session";
+import { clockOffset, isOperator } from "../state/session";
+import type { Draft } from "./drafts";
 import {
   type AppliedFile,
   checkText,
@@ -19,6 +20,7 @@ import {
 /** The seconds to wait for the hosts: more than STP's default 30, and less than every confirmation timer. */
 const APPLY_TIMEOUT = 35;
 const MAX_LISTED_ERRORS = 10;
+const MAX_NEWER_FILES = 3;
 
 /** A harm that the user must tick before the change can be applied. */
 export interface Harm {
@@ -36,7 +38,7 @@ export interface Proposal {
   harms?: Harm[];
   /** The notes about declarations of the new text that have no effect. */
   notes?: Finding[];
-  /** Whether an earlier change still waits for its confirmation, so that this one needs a timer too. */
+  /** Whether the change needs a timer, because an earlier one still runs or has run out for the same text. */
   needsTimer?: boolean;
   /** The generation to restore. A rollback has no confirmation timer. */
   rollbackTo?: number;
@@ -133,7 +135,13 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   const harms = listHarms(plan);
 
   async function commit(confirm?: number) {
-    if (before) refuseIfChanged(before, await loadFile(name));
+    const current = before && (await loadFile(name));
+    if (current && current.generation !== before.generation && current.text === after.text)
+      throw new Error(
+        `This change is already stored as generation ${current.generation}. ` +
+          "Close this dialog, and keep the change if its timer runs.",
+      );
+    if (before) refuseIfChanged(before, current);
     const params = {
       path: { name },
       query: {
@@ -161,8 +169,20 @@ export async function proposeText(after: TextFile, base?: AppliedFile): Promise<
   };
 }
 
-/** Plan a file from the user's computer, and name the changes since the last applied file that it would undo. */
-export async function proposeOwnFile(after: TextFile, base?: AppliedFile): Promise<Proposal> {
+/** Plan the text of the editor. */
+export async function proposeDraft(draft: Draft): Promise<Proposal> {
+  const proposal = await (draft.isOwnFile ? proposeOwnFile : proposeText)(draft, draft.base);
+  return draft.timedOut ? withTimer(proposal, draft.timedOut) : proposal;
+}
+
+/** A change that has timed out may lock the user out again. */
+function withTimer(proposal: Proposal, generation: number): Proposal {
+  const warning = `Generation ${generation} was not confirmed in time, so it comes back only with a timer.`;
+  return { ...proposal, warnings: [warning, ...proposal.warnings], needsTimer: true };
+}
+
+/** Plan a file from the user's computer, and name the changes of others that it would undo. */
+async function proposeOwnFile(after: Draft, base?: AppliedFile): Promise<Proposal> {
   const proposal = await proposeText(after, base);
   const describe = (needsOverwrite: boolean) =>
     (proposal.plan.undone ?? [])
@@ -170,7 +190,20 @@ export async function proposeOwnFile(after: TextFile, base?: AppliedFile): Promi
       .map((change) => `${nameGeneration(change)} would be undone: ${change.summary}.`);
   const texts = describe(true);
   if (texts.length) proposal.harms?.push({ label: "Undo these changes", texts });
-  return { ...proposal, warnings: [...describe(false), ...proposal.warnings] };
+  const newer =
+    proposal.before?.text === after.text ? [] : await describeNewerFiles(proposal.plan, after.savedAt);
+  return { ...proposal, warnings: [...describe(false), ...newer, ...proposal.warnings] };
+}
+
+/** Name the files that were applied after the user's own was saved. The daemon knows no file's age. */
+async function describeNewerFiles(plan: Proposal["plan"], savedAt = Infinity): Promise<string[]> {
+  const history = plan.generation ? await loadHistory(plan.topology) : [];
+  return history
+    .filter(({ from_file, time }) => from_file && time && Date.parse(time) > savedAt + clockOffset.value)
+    .slice(-MAX_NEWER_FILES)
+    .map(
+      (change) => `${nameGeneration(change)} is newer than your file, and may be undone: ${change.summary}.`,
+    );
 }
 
 export async function proposeStarter({
@@ -253,8 +286,8 @@ export async function proposeUndo(topology: string, generation: number): Promise
       ...(await describeUnconfirmed(topology)),
       `No change after generation ${target} is confirmed, so all of them are undone.`,
     );
-  async function commit() {
-    if ((await lastConfirmed(topology)) === confirmed) return proposal.commit();
+  async function commit(confirm?: number) {
+    if ((await lastConfirmed(topology)) === confirmed) return proposal.commit(confirm);
     throw new Error("Someone has confirmed the change in the meantime, so nothing was undone. Open History.");
   }
   return { ...proposal, commit };
@@ -278,7 +311,18 @@ async function proposeDestroy(name: string, generation: number): Promise<Proposa
   };
 }
 
+/** Return the text of an earlier generation as an edit of the current one. */
+export async function draftOfGeneration(topology: string, generation: number): Promise<Draft> {
+  const history = await loadHistory(topology);
+  const base = history.some(({ current }) => current) ? await loadFile(topology) : undefined;
+  const hasTimedOut = history.some((change) => change.generation === generation && change.timed_out);
+  return { ...(await loadFile(topology, generation)), base, timedOut: hasTimedOut ? generation : undefined };
+}
+
 export async function proposeRollback(topology: string, generation: number): Promise<Proposal> {
+  const history = await loadHistory(topology);
+  if (isOperator.value && history.some((change) => change.generation === generation && change.timed_out))
+    return proposeDraft(await draftOfGeneration(topology, generation));
   const plan = await planDocument(await loadDocument(topology, generation));
   const [before, after] = isOperator.value
     ? await Promise.all([plan.generation ? loadFile(topology) : undefined, loadFile(topology, generation)])
@@ -286,7 +330,7 @@ export async function proposeRollback(topology: string, generation: number): Pro
   const params = { path: { topology }, query: { generation, wait: APPLY_TIMEOUT } };
   const commit = () =>
     body(api.POST("/topologies/{topology}:rollback", { params, headers: precondition(plan.generation) }));
-  const confirmed = (await lastConfirmed(topology)) ?? generation;
+  const confirmed = history.at(-1)?.rolls_back_to ?? generation;
   const warnings: string[] = [];
   if (generation > confirmed)
     warnings.push(

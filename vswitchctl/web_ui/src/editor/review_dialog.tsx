@@ -13,6 +13,7 @@ import { baseName, loadHistory } from "./files";
 import { unseenFailure } from "./open_dialog";
 import { PlanSummary } from "./plan_summary";
 import { type Harm, nameGeneration, type Proposal, proposeUndo } from "./proposals";
+import { dismissRollback } from "./rollback_notices";
 
 const TIMER_MINUTES = [1, 5, 15];
 const DEFAULT_TIMER_MINUTES = 5;
@@ -42,12 +43,21 @@ export function ReviewDialog({ title, propose, onClose, onBack, onApplied, warni
     // An unchanged file creates no generation, and a new topology has no earlier one.
     const canUndo =
       !rollbackTo && operation.generation > 1 && proposal?.plan.generation === operation.generation - 1;
-    return <Outcome title={title} operation={operation} canUndo={canUndo} onClose={onClose} />;
+    return (
+      <Outcome
+        title={title}
+        operation={operation}
+        canUndo={canUndo}
+        isRollback={!!rollbackTo}
+        onClose={onClose}
+      />
+    );
   }
 
   async function apply({ commit, plan }: Proposal) {
     try {
       const result = await commit(minutes * 60 || undefined).finally(refresh);
+      unseenFailure.value = "";
       setOperation(result);
       onApplied?.(result.topology);
     } catch (error) {
@@ -184,14 +194,21 @@ function Outcome({
   title,
   operation,
   canUndo,
+  isRollback,
   onClose,
-}: Pick<Props, "title" | "onClose"> & { operation: Schemas["OperationView"]; canUndo: boolean }) {
+}: Pick<Props, "title" | "onClose"> & {
+  operation: Schemas["OperationView"];
+  canUndo: boolean;
+  isRollback: boolean;
+}) {
   const [isUndoing, setUndoing] = useState(false);
   const { topology, generation, state } = operation;
   const isGone = operation.kind === "destroy";
   const history = useQuery(() => loadHistory(topology), [revision.value]);
   const latest = history.data?.at(-1);
   const later = history.data?.filter((change) => change.generation > generation && !isGone) ?? [];
+  const own = history.data?.find((change) => change.generation === generation);
+  useEffect(() => void (isRollback && own && dismissRollback(own)), [own?.time]);
   const isUnconfirmed = generation > (latest?.rolls_back_to ?? Infinity);
   const waiting = operation.hosts.filter((host) => host.state === "running").map((host) => host.host);
   if (isUndoing) return <UndoDialog topology={topology} generation={generation} onClose={onClose} />;

@@ -11,6 +11,11 @@ export function parseYaml(text: string): unknown {
   return document.toJS({ maxAliasCount: -1 });
 }
 
+/** Return the name of the topology in a text, even if the text has errors. */
+export function readName(text: string): string | undefined {
+  return parseDocument(text, { logLevel: "silent" }).get("name")?.toString();
+}
+
 /** Return the value at a path, or undefined if the data has no such value. */
 export function valueAt(data: unknown, path: KeyPath): unknown {
   return path.reduce<unknown>((value, key) => {

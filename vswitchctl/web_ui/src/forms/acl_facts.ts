@@ -24,11 +24,15 @@ export const usersOf = ({ users }: Subject, acl: string) => users.filter(({ acls
 export const listUsers = (users: User[]) =>
   listSome(users.map(({ kind, name }) => (kind === "portgroup" ? `every VM of port group ${name}` : name)));
 
+export function isShared(subject: Subject, acl: string): boolean {
+  const users = usersOf(subject, acl);
+  return users.length > 1 || users.some(({ kind }) => kind !== "interface");
+}
+
 /** Warn if an ACL applies to more than one interface, and return whether it does. The user knows of `known`. */
 export function warnOfSharing({ subject, warnings }: Form, acl: string, known?: string): boolean {
-  const users = usersOf(subject, acl);
-  if (users.length < 2 && users.every(({ kind }) => kind === "interface")) return false;
-  const others = listUsers(users.filter(({ name }) => name !== known));
+  if (!isShared(subject, acl)) return false;
+  const others = listUsers(usersOf(subject, acl).filter(({ name }) => name !== known));
   warnings.unshift(`ACL ${acl} is shared, so the ${known ? "rule also" : "change"} applies to ${others}.`);
   return true;
 }

@@ -1,16 +1,19 @@
 /** The form that allows a blocked packet with a rule at the place where its fate is decided. */
 
+import type { FileEdit } from "../editor/files";
+import { valueAt } from "../editor/yaml_values";
 import {
   type Direction,
   describeRule,
   findPlace,
   hasRules,
+  isShared,
   matchesAll,
   rulesOf,
   warnOfSharing,
 } from "./acl_facts";
 import { Entry, type Form, type FormFunction } from "./form";
-import { addressesOf, hasNamesake, type Nic, referenceTo } from "./names";
+import { addressesOf, hasNamesake, namesOf, type Nic, referenceTo, unusedName } from "./names";
 import { askMatch } from "./rules";
 import type { Observed, Peer } from "./traffic_fields";
 
@@ -32,7 +35,8 @@ function peerOf({ subject }: Form, { peerInterface, peerAddress }: BlockedPacket
   const nic = subject.interfaces.find(({ name }) => name === peerInterface);
   const isNamed =
     nic && !hasNamesake(subject, nic) && (!peerAddress || addressesOf(nic).includes(peerAddress));
-  return isNamed ? { kind: "interface", name: referenceTo(nic) } : { kind: "cidr", name: peerAddress };
+  if (isNamed) return { kind: "interface", name: referenceTo(nic) };
+  return { kind: peerAddress ? "cidr" : "interface", name: peerAddress };
 }
 
 /** Choose the ACL for a packet that no rule matches. A first rule would close the direction for all its users. */
@@ -43,6 +47,32 @@ function askAcl(form: Form, nic: Nic, direction: Direction): string {
   if (choices.length === 1) return choices[0];
   const initial = findPlace(form, { acl: choices, direction, stateful: true }, "acl")?.acl;
   return form.ask("acl", { label: "ACL", choices, initial });
+}
+
+/** Offer a new ACL for this interface alone if `acl` is shared, and return its name if the user wants it. */
+function askOwnAcl(form: Form, nic: Nic, acl: string): string {
+  if (!isShared(form.subject, acl)) return "";
+  const name = unusedName(`${nic.node}-own`, namesOf(form.subject.topology.acls));
+  const hint = `The rule goes into the new ACL ${name}, which is checked before ACL ${acl}.`;
+  return form.ask("own", { label: `Allow it only at ${nic.node}`, control: "checkbox", hint }) && name;
+}
+
+/** Only a declared NIC can have ACLs of its own, so a joined one is declared with its port group's settings. */
+function giveAcls(form: Form, nic: Nic, acls: string[]): FileEdit {
+  const device = nic.name.slice(nic.node.length + 1);
+  if (!nic.portgroup)
+    return { op: "set", path: ["nodes", nic.node, "interfaces", device, "acls"], value: acls };
+  const { topology, written } = form.subject;
+  const group = valueAt(written, ["networks", nic.network, "portgroups", nic.portgroup]) as object;
+  const ip = nic.addresses.length ? nic.addresses : undefined;
+  const interfaces = { [device]: { network: nic.network, ip, ...group, description: undefined, acls } };
+  const tenant = namesOf(topology.tenants).length > 1 ? nic.tenant : undefined;
+  form.warnings.push(
+    `The file now declares VM ${nic.domain} with the settings of port group ${nic.portgroup}. ` +
+      "Later changes of that group's settings, and rules that name the group, no longer cover this VM.",
+  );
+  const value = { kind: "vm", domain: nic.domain, tenant, bridge: nic.linked_to, interfaces };
+  return { op: "add", path: ["nodes", nic.node], value };
 }
 
 export const allowTraffic =
@@ -61,7 +91,8 @@ export const allowTraffic =
     )
       throw new Error(`ACL ${acl} has changed since the packet was blocked. Trace the packet again.`);
 
-    const rule = new Entry(form, ["acls", acl, rules.length]);
+    const ownAcl = askOwnAcl(form, nic, acl);
+    const rule = new Entry(form, ownAcl ? ["acls", ownAcl, 0] : ["acls", acl, rules.length]);
     rule.set("direction", direction);
     rule.set("action", "allow");
     const protocol = askMatch(rule, direction, { ...packet, peer: peerOf(form, packet) });
@@ -69,7 +100,9 @@ export const allowTraffic =
 
     // Stateless rules are checked first, so only a stateless rule can override one. SCTP is never tracked.
     const stateful = blocker?.stateful !== false && protocol !== "sctp";
-    const index = findPlace(form, { acl: [acl], direction, stateful, before })?.index ?? rules.length;
+    const index = ownAcl
+      ? 0
+      : (findPlace(form, { acl: [acl], direction, stateful, before })?.index ?? rules.length);
     rule.placeAt(index);
     if (!stateful) {
       rule.set("stateful", false);
@@ -78,11 +111,15 @@ export const allowTraffic =
     const cause = blocker
       ? `Rule ${before! + 1} of ACL ${acl} (${describeRule(blocker)}) blocks this traffic at ${nic.node}.`
       : `No ${direction}bound rule of ${nic.node} allows this traffic.`;
-    form.introduction = `${cause} The new rule becomes rule ${index + 1} of ACL ${acl}.`;
+    form.introduction = `${cause} The new rule becomes rule ${index + 1} of ACL ${ownAcl || acl}.`;
     if (blocker && !matchesAll(blocker))
       form.warnings.unshift(
         `The new rule overrides “${describeRule(blocker)}”, which blocks this traffic in particular.`,
       );
+    if (ownAcl) {
+      const acls = nic.acls.toSpliced(nic.acls.indexOf(acl), 0, ownAcl);
+      return [{ op: "add", path: ["acls", ownAcl], value: [rule.value] }, giveAcls(form, nic, acls)];
+    }
     warnOfSharing(form, acl, nic.name);
     return rule.edits();
   };

@@ -1,7 +1,7 @@
 /** The forms that add, change and delete a network, together with its router and its VLAN IDs. */
 
 import type { FileEdit } from "../editor/files";
-import { asList, valueAt } from "../editor/yaml_values";
+import { asList, type KeyPath, valueAt } from "../editor/yaml_values";
 import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, splitList, WORDS } from "./form";
 import { listSome, namesOf, unusedName } from "./names";
 import {
@@ -37,6 +37,12 @@ function findInRouters({ subject: { written } }: Form, network: string) {
   }
 }
 
+/** If `path` is a whole router, name those of its keys that a form cannot bring back. */
+function listLostKeys({ subject }: Form, path: KeyPath): string {
+  const keys = path.length === 2 ? namesOf(valueAt(subject.written, path) as object) : [];
+  return listSome(keys.filter((key) => !["networks", "through_host", "tenant"].includes(key)));
+}
+
 function askRouter(form: Form, network: string, isNew: boolean, sibling = "") {
   const { routers = {} } = form.subject.topology;
   const current = isNew ? undefined : findInRouters(form, network);
@@ -44,11 +50,17 @@ function askRouter(form: Form, network: string, isNew: boolean, sibling = "") {
   const isOutside = Object.values(routers).some(({ outside }) => outside === network);
   // An adopted network has its way out in libvirt, which a further network cannot share.
   const needsExit = Boolean(sibling) && !Object.values(routers).some(({ outside }) => outside);
-  if (isOutside || !(namesOf(routers).length || needsExit)) return { isRouted: isOutside, edits };
-  const exit = needsExit ? [{ value: NEW_ROUTER, label: "a new one, with NAT through the host" }] : [];
-  const choices = [{ value: "", label: "none" }, ...namesOf(routers), ...exit];
+  if (isOutside) return { isRouted: true, edits };
+  const exit = { value: NEW_ROUTER, label: "a new one, with NAT through the host" };
+  const choices = [{ value: "", label: "none" }, ...namesOf(routers), exit];
   const initial = needsExit ? NEW_ROUTER : (current ?? findInRouters(form, sibling))?.router;
-  const router = form.ask("router", { label: "Router", choices, initial, isNarrow: true });
+  const isLeft = current && form.answer("router", initial) !== current.router;
+  const lost = isLeft && listLostKeys(form, current.path);
+  const error = lost
+    ? `This is the last network of router ${current.router}, which would be deleted with its ${lost}. ` +
+      "Give the router another network first, or delete those settings."
+    : undefined;
+  const router = form.ask("router", { label: "Router", choices, initial, error, isNarrow: true });
   if (current && router !== current.router) edits.push({ op: "remove", path: current.path });
   if (router === NEW_ROUTER) {
     const path = ["routers", unusedName(network, namesOf(routers))];
@@ -102,6 +114,7 @@ function askNetwork(network: Entry, name: string, isNew: boolean, sibling?: stri
   const { form } = network;
   const subnets = network.ask("subnets", { label: "Subnets", hint: "For example 10.1.0.0/24" }, WORDS);
   const { isRouted, isDetached, edits } = askRouter(form, name, isNew, sibling);
+  form.fields.find(({ id }) => id === "subnets")!.isRequired = isRouted;
   const [former = "", next = ""] = [WORDS.read(network.get("subnets")), subnets].map((text) =>
     splitList(text).find((subnet) => !subnet.includes(":")),
   );
@@ -145,8 +158,15 @@ export const addNetwork = (): FormFunction => (form) => {
 
 export const changeNetwork =
   (name: string): FormFunction =>
-  (form) =>
-    askNetwork(findNetwork(form, name), name, false);
+  (form) => {
+    const network = findNetwork(form, name);
+    if (!network.get("adopted")) return askNetwork(network, name, false);
+    form.introduction = `Network ${name} is adopted, so change its subnets, gateway and DHCP service in libvirt or on its LAN.`;
+    const { edits } = askRouter(form, name, false);
+    const vlans = askVlans(form, name, false);
+    network.askDescription();
+    return [...network.edits(), ...edits, ...vlans];
+  };
 
 export const deleteNetwork =
   (name: string): FormFunction =>
@@ -158,6 +178,11 @@ export const deleteNetwork =
     const inRouter = findInRouters(form, name);
     const paths = [path, ...findHostPorts(form.subject, name)];
     if (inRouter) paths.push(inRouter.path);
+    const lost = inRouter && listLostKeys(form, inRouter.path);
+    if (lost)
+      form.warnings.push(
+        `Router ${inRouter.router} has no other network, so it is deleted with its ${lost}.`,
+      );
     paths.push(...tags.filter((tag) => valueAt(written, tag)));
     return [...paths.map((path): FileEdit => ({ op: "remove", path })), ...offerAclsOf(form, name)];
   };

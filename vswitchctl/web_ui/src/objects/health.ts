@@ -2,8 +2,8 @@
 
 import { computed } from "@preact/signals";
 import { faults, healthState, type HealthCheck, type SiteHealth } from "../state/health";
-import { healthChecks } from "../state/inventory";
-import type { MapNode } from "./nodes";
+import { healthChecks, hosts } from "../state/inventory";
+import { domainOf, type MapNode } from "./nodes";
 
 export interface ObjectHealth {
   state: string;
@@ -56,4 +56,11 @@ export const healthOfHost = (name: string) => healthOf({ entity: `hosts/${name}`
 export function healthOfNode({ topology, name, kind, status }: MapNode): ObjectHealth {
   const needsCheck = kind === "vm" || status !== "in-sync";
   return healthOf({ topology, entity: `nodes/${name}` }, needsCheck ? "unchecked" : "no fault");
+}
+
+/** Return libvirt's state of a VM, or "" for another node. A host that does not reply leaves only an old state. */
+export function domainState(node: MapNode): string {
+  const state = domainOf(node)?.state ?? "";
+  const isSilent = hosts.data.value?.some(({ name, reachable }) => name === node.host && !reachable);
+  return state && isSilent ? "unknown" : state;
 }

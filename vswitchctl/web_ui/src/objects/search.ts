@@ -14,6 +14,8 @@ export interface SearchEntry {
   /** The addresses and the other terms by which the object is found. */
   terms: string[];
   macs: string[];
+  /** The names of the interfaces and their TAP devices. */
+  devices?: string[];
 }
 
 /** An inclusive range of IP addresses. IPv4 addresses are mapped into the IPv6 address space. */
@@ -94,11 +96,13 @@ const entries = computed((): SearchEntry[] => {
       ]),
       kind: kindTitle(node.kind),
       macs: node.macs,
+      devices: [...node.interfaces, ...(domainOf(node)?.nics.map(({ device }) => device) ?? [])],
     })),
     ...unmanagedDomains.value.map(({ uuid, domain, host, nics }) => ({
       ...entry("domain", { name: uuid }, [...nics.flatMap((nic) => nic.addresses).map(withoutPrefix), host]),
       title: domain,
       macs: nics.map((nic) => nic.mac),
+      devices: nics.map((nic) => nic.device),
     })),
     ...list(inventory.networks).map((network) =>
       entry("network", network, [
@@ -141,7 +145,11 @@ export const isSearchComplete = computed(() => {
 function matcher(word: string): (entry: SearchEntry) => number {
   const range = parseRange(word);
   if (range) {
+    // In 10.1.0.11/24, the address matters more than its subnet.
+    const address = parseRange(withoutPrefix(word));
+    const isHostAddress = address && address[0] !== range[0];
     return ({ terms }) => {
+      if (isHostAddress && terms.some((term) => String(parseRange(term)) === String(address))) return 4;
       const overlapping = terms
         .map(parseRange)
         .filter((other) => other && other[0] <= range[1] && range[0] <= other[1]);
@@ -150,7 +158,8 @@ function matcher(word: string): (entry: SearchEntry) => number {
   }
   const digits = word.replaceAll(/[:.-]/g, "");
   const mayBeMac = /^[\da-f]+$/.test(digits) && digits.length >= MIN_MAC_DIGITS;
-  return ({ object, kind, title, tenant, terms, macs }) => {
+  return ({ object, kind, title, tenant, terms, macs, devices }) => {
+    if (devices?.some((device) => device.toLowerCase() === word)) return 3;
     if (title.toLowerCase().includes(word)) return title.length === word.length ? 3 : 2;
     const hasTerm = [idOf(object), kind, tenant, ...terms].some((term) => term.toLowerCase().includes(word));
     return Number(hasTerm || (mayBeMac && macs.some((mac) => mac.replaceAll(":", "").includes(digits))));

@@ -40,8 +40,8 @@ export function Login() {
         </label>
         <button class="primary">Log in</button>
         <p class="soft">
-          To create a token, an administrator runs <code>vswitchctl token create --role viewer</code>. If you
-          started <code>vswitchctl ui</code>, open the link that it printed.
+          If you started <code>vswitchctl ui</code>, open the link that it printed, because it accepts no
+          token. For remote access, an administrator runs <code>vswitchctl token create --role viewer</code>.
         </p>
       </form>
     </main>

@@ -13,15 +13,20 @@ export function blockedInRow(row: TrafficRow): BlockedPacket | undefined {
   // The ACLs also block packets that no new rule would allow, such as those of an invalid connection.
   if (!rule && !row.unmatched) return;
   const peer = direction === "in" ? "source" : "to";
+  const known = (fact: NonNullable<TrafficRow["varying"]>[number], text: string) =>
+    row.varying?.includes(fact) ? "" : text;
   return {
     interface: row.interface,
     direction,
     acl,
     rule,
-    protocol: PROTOCOLS.has(row.protocol) || /^\d+$/.test(row.protocol) ? row.protocol : "",
-    port: String(row.port ?? ""),
-    peerInterface: row[peer],
-    peerAddress: row[`${peer}_address`],
+    protocol: known(
+      "protocol",
+      PROTOCOLS.has(row.protocol) || /^\d+$/.test(row.protocol) ? row.protocol : "",
+    ),
+    port: known("port", String(row.port ?? "")),
+    peerInterface: known(peer, row[peer]),
+    peerAddress: known(peer, row[`${peer}_address`]),
   };
 }
 

@@ -12,6 +12,14 @@ export interface PathQuery {
   port: string;
   /** The source address of the packet, if `from` is a name. */
   address: string;
+  /** Further headers, as in the option --packet of `trace`. */
+  packet: string;
+}
+
+/** Return a text such as "tcp 80 from web1 to db1". */
+export function describePacket({ from, to, protocol, port, address, packet }: PathQuery): string {
+  const service = protocol === "icmp" ? "ping" : `${protocol} ${port}`;
+  return `${service} from ${from}${address && ` (${address})`} to ${to}${packet && ` with ${packet}`}`;
 }
 
 export type Trace = Schemas["TraceView"] & { topology: string };
@@ -30,20 +38,20 @@ export async function tracePath(
 ): Promise<Trace> {
   const protocol = PROTOCOLS.find((name) => name === query.protocol);
   if (!protocol)
-    throw new Error(
-      `The web UI cannot trace the protocol "${query.protocol}". Select another protocol, or run: vswitchctl trace --packet`,
-    );
+    throw new Error(`The web UI cannot trace the protocol "${query.protocol}". Select another protocol.`);
   if (protocol !== "icmp" && !query.port) throw new Error("Enter the destination port.");
   const params = { query: { source: query.from, to: query.to } };
   const { source, to, topology, source_address } = await body(api.GET("/map:ends", { params, signal }));
   const address = source_address || query.address;
   const version = address.includes(":") ? (6 as const) : (4 as const);
+  const headers = [address && `${version === 6 ? "ipv6_src" : "ip_src"}=${address}`, query.packet];
   const request = {
     source,
     to,
     protocol,
     ...(protocol !== "icmp" && { port: Number(query.port) }),
-    ...(address && { version, packet: `${version === 6 ? "ipv6_src" : "ip_src"}=${address}` }),
+    ...(address && { version }),
+    packet: headers.filter(Boolean).join() || undefined,
   };
   const view = await body(api.POST(path, { body: request, signal }));
   return { ...view, topology: view.topology || topology };

@@ -34,7 +34,8 @@ function deciding(observations: Observation[]): Observation {
   )[0];
 }
 
-function isPartial({ source_address, to_address, protocol, port }: Observation): boolean {
+function isPartial({ source_address, to_address, protocol, port, varying }: Observation): boolean {
+  if (varying?.length) return true;
   return !source_address || !to_address || (port === null && !protocol.startsWith("icmp"));
 }
 

@@ -27,6 +27,14 @@ const history = new TrafficHistory();
 
 const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 
+/** This follows a fact of the first packet, if the datapath counts packets that differ in it in the same row. */
+const OTHERS = "or others";
+
+function describePort({ protocol, port, varying = [] }: TrafficRow): string {
+  const mayDiffer = varying.includes("protocol") || varying.includes("port");
+  return `${protocol || "unknown"} ${port ?? ""}${mayDiffer ? ` ${OTHERS}` : ""}`;
+}
+
 function endColumn(title: string, side: "source" | "to"): Column<TrafficRow> {
   const name = (row: TrafficRow) => shortName(row.topology, row[side]);
   // An ARP probe, and the reply to it, have this placeholder instead of an address (RFC 5227).
@@ -36,12 +44,14 @@ function endColumn(title: string, side: "source" | "to"): Column<TrafficRow> {
   return {
     title,
     width: 1.25,
+    wraps: true,
     onPhone: "leads",
     value: (row) => `${name(row)} ${address(row)} ${tenant(row)}`,
     render: (row) => (
       <span class={`traffic-end ${side}`}>
         <i class="tenant-dot" title={tenant(row)} style={{ background: tenantColor(tenant(row)) }} />
         {name(row) || address(row) || "unknown"} <span class="soft">{name(row) && address(row)}</span>
+        {row.varying?.includes(side) && <span class="soft"> {OTHERS}</span>}
       </span>
     ),
   };
@@ -80,7 +90,8 @@ function ruleOf({ acl, rule, direction, reason, brief }: TrafficRow): string {
 }
 
 function RowButtons(row: TrafficRow) {
-  const packet = blockedInRow(row);
+  // A later change may have allowed the traffic. If not, the next attempt brings the button back.
+  const packet = !isOutdated(row) && blockedInRow(row);
   const version = { topology: row.topology, generation: row.generation };
   return (
     <>
@@ -97,7 +108,7 @@ function RowButtons(row: TrafficRow) {
 const COLUMNS: Column<TrafficRow>[] = [
   endColumn("Source", "source"),
   endColumn("Destination", "to"),
-  { title: "Port", width: 0.85, value: (row) => `${row.protocol || "unknown"} ${row.port ?? ""}` },
+  { title: "Port", width: 0.85, wraps: true, value: describePort },
   {
     title: "Verdict",
     width: 0.9,
@@ -229,8 +240,8 @@ export function LiveTraffic() {
           <li>A closed connection is listed until its conntrack entry expires.</li>
           <li>The verdict “sent” means that the ACLs of the destination have reported no verdict.</li>
           <li>
-            One denied row can stand for several similar packets. The kernel datapath records only the headers
-            that it examined.
+            The switch records only the headers that a rule examines. Any other header is unknown, or is that
+            of the first packet and is followed by “{OTHERS}”.
           </li>
           <li>Packets that are lost to a fault, a rate limit or the MTU are not listed as denied.</li>
         </ul>

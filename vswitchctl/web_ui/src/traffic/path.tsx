@@ -16,7 +16,7 @@ import { revision, useQuery } from "../state/resource";
 import { href, navigate, route } from "../state/router";
 import { blockedInTrace } from "./blocked";
 import { type PathQuery, PROTOCOLS, type Trace, tracePath } from "./endpoints";
-import { Probe } from "./probe";
+import { Probe, ResultTitle } from "./probe";
 import { pathMarks } from "./route";
 import { Stages } from "./stages";
 
@@ -37,19 +37,26 @@ export function Path() {
     protocol: parameter("protocol") || "icmp",
     port: parameter("port"),
     address: parameter("address"),
+    packet: parameter("packet"),
   };
   const key = JSON.stringify(query);
+  // Edits of the form are discarded when the address of the view changes.
+  const [edited, setEdited] = useState({ route: route.value, query });
+  const draft = edited.route === route.value ? edited.query : query;
+  const isEdited = JSON.stringify(draft) !== key;
+  const [requests, setRequests] = useState(0);
   const isComplete = Boolean(query.from && query.to);
   // A trace does not name its generation, so the one that was known before it stands in.
   const generations = new Map(topologies.data.value?.map(({ name, generation }) => [name, generation]));
   // A fault, its repair and a change of the topology can each change the result.
-  const { data, error, isLoading, reload } = useQuery(
-    async (signal) => (isComplete ? { key, generations, trace: await tracePath(query, signal) } : undefined),
-    [key, faults.value, revision.value, [...generations].join()],
+  const { data, error, isLoading } = useQuery(
+    async (signal) =>
+      isComplete ? { key, generations, trace: await tracePath(query, signal), time: new Date() } : undefined,
+    [key, requests, faults.value, revision.value, [...generations].join()],
   );
   const trace = data?.key === key ? data.trace : undefined;
   const generation = data?.generations.get(data.trace.topology) ?? 0;
-  const blocked = trace && blockedInTrace(trace, query);
+  const blocked = trace && !isEdited && blockedInTrace(trace, query);
 
   function renderVerdict() {
     if (!isComplete) {
@@ -79,16 +86,20 @@ export function Path() {
   return (
     <>
       <PathForm
-        query={query}
-        onSubmit={(next) => (JSON.stringify(next) === key ? reload() : showPath(next))}
+        draft={draft}
+        onEdit={(next) => setEdited({ route: route.value, query: next })}
+        onSubmit={(next) => (JSON.stringify(next) === key ? setRequests(requests + 1) : showPath(next))}
       />
+      {trace && <ResultTitle verb="Traced" query={query} time={data!.time} />}
       <div class="path-verdict" aria-live="polite" aria-busy={isLoading}>
         {renderVerdict()}
         {blocked && (
           <AllowButton topology={trace.topology} generation={generation} packet={blocked} class="primary" />
         )}
       </div>
-      {trace && <Probe key={`${key} ${generation}`} query={query} trace={trace} />}
+      {trace && (
+        <Probe key={`${key} ${generation} ${requests}`} query={draft} trace={isEdited ? undefined : trace} />
+      )}
       {!!trace?.forth.paths?.length && (
         <p class="path-hint soft">The other paths of equal cost are dashed.</p>
       )}
@@ -119,12 +130,14 @@ const REPLY_TITLES: Record<string, string> = {
   unknown: "The reply may come back",
 };
 
-function PathForm({ query, onSubmit }: { query: PathQuery; onSubmit: (query: PathQuery) => void }) {
-  // Edits are discarded when the address of the view changes.
-  const [edited, setEdited] = useState({ route: route.value, query });
-  const draft = edited.route === route.value ? edited.query : query;
-  const edit = (changes: Partial<PathQuery>) =>
-    setEdited({ route: route.value, query: { ...draft, ...changes } });
+interface FormProps {
+  draft: PathQuery;
+  onEdit(query: PathQuery): void;
+  onSubmit(query: PathQuery): void;
+}
+
+function PathForm({ draft, onEdit, onSubmit }: FormProps) {
+  const edit = (changes: Partial<PathQuery>) => onEdit({ ...draft, ...changes });
   const bind = (name: keyof PathQuery, changes = {}) => ({
     value: draft[name],
     onInput: (event: { currentTarget: { value: string } }) =>
@@ -189,6 +202,10 @@ function PathForm({ query, onSubmit }: { query: PathQuery; onSubmit: (query: Pat
           disabled={draft.protocol === "icmp"}
           {...bind("port")}
         />
+      </label>
+      <label class="field">
+        Headers (--packet)
+        <input placeholder="optional" autocomplete="off" spellcheck={false} {...bind("packet")} />
       </label>
       {draft.address && (
         <button

@@ -10,6 +10,7 @@ interface Filter {
   example?: string;
   /** Whether the field takes several values, separated by spaces. */
   repeats?: boolean;
+  isNumber?: boolean;
   /** The titles by value. The first value is the default of the API. */
   choices?: Record<string, string>;
 }
@@ -42,7 +43,7 @@ const FURTHER_FILTERS: Filter[] = [
   { name: "network", label: "Network" },
   { name: "entity", label: "Object", example: "networks/NAME" },
   { name: "acl", label: "ACL" },
-  { name: "rule", label: "Rule number" },
+  { name: "rule", label: "Rule number", isNumber: true },
   {
     name: "source",
     label: "Set of flows",
@@ -62,7 +63,7 @@ function submit(form: HTMLFormElement): void {
   navigate(query.size ? `#flows?${query}` : "#flows");
 }
 
-function Field({ name, label, example, choices }: Filter) {
+function Field({ name, label, example, choices, isNumber }: Filter) {
   return (
     <label class="field">
       {label}
@@ -75,6 +76,8 @@ function Field({ name, label, example, choices }: Filter) {
       ) : (
         <input
           name={name}
+          type={isNumber ? "number" : undefined}
+          min={isNumber ? 1 : undefined}
           placeholder={example}
           list={name === "bridge" ? "flow-bridges" : undefined}
           autocomplete="off"

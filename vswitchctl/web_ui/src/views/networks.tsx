@@ -8,6 +8,7 @@ import { byName, formatNumber } from "../format";
 import { AddButton, buttonColumn, EntryButtons, FormButton } from "../forms";
 import { healthOf } from "../objects/health";
 import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
+import { withoutTransits } from "../objects/transits";
 import { addresses, documents, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
 import { AuditNotice } from "./acls";
 import {
@@ -35,6 +36,13 @@ const interfaceCountColumn: Column<{ interfaces: string[] }> = {
   value: (row) => row.interfaces.length,
   numeric: true,
 };
+
+/** libvirt can serve an adopted network without a domain, which only its subnets then show. */
+function hasDhcp({ topology, name, dhcp }: Schemas["NetworkView"]): boolean {
+  const isServed = (row: Schemas["SubnetView"]) =>
+    row.dhcp && row.topology === topology && row.network === name;
+  return Boolean(dhcp || subnets.data.value?.some(isServed));
+}
 
 function NetworkButtons({
   topology,
@@ -81,7 +89,7 @@ export const NETWORK_COLUMNS: Column<Schemas["NetworkView"]>[] = [
   { title: "Subnets", value: (network) => network.subnets.join(", "), width: 1.5, wraps: true },
   { title: "Uplink VLAN", value: (network) => network.uplink_vlans.join(", "), width: 1.1 },
   linkColumn("Router", "router", (network) => network.routers, 0.8),
-  { title: "DHCP", value: (network) => (network.dhcp ? "on" : "off"), width: 0.7 },
+  { title: "DHCP", value: (network) => (hasDhcp(network) ? "on" : "off"), width: 0.7 },
   { title: "Interfaces", value: (network) => network.endpoints, numeric: true },
   { ...syncColumn, width: 0.9 },
   { ...topologyColumn, width: 0.8 },
@@ -202,7 +210,7 @@ const TABS = {
   Subnets: () => (
     <Table
       label="Subnets"
-      rows={subnets.data.value}
+      rows={withoutTransits(subnets.data.value)}
       columns={SUBNET_COLUMNS}
       empty="No network has a subnet."
       fill
@@ -211,7 +219,7 @@ const TABS = {
   Addresses: () => (
     <Table
       label="Addresses"
-      rows={addresses.data.value}
+      rows={withoutTransits(addresses.data.value)}
       columns={ADDRESS_COLUMNS}
       empty="No address is in use."
       fill
@@ -266,7 +274,7 @@ export const NetworkDetail = detailView(
       ["Uplink VLAN", network.uplink_vlans.join(", ")],
       ["Internal VLAN", network.tag],
       ["MTU", network.mtu],
-      ["DHCP and DNS", network.dhcp ? `on, with the domain ${network.dhcp}` : "off"],
+      ["DHCP and DNS", hasDhcp(network) ? `on${network.dhcp && `, with the domain ${network.dhcp}`}` : "off"],
       ["ACLs in use", objectLinks("acl", topology, [...new Set(members.flatMap((member) => member.acls))])],
     ];
     return (

@@ -7,7 +7,7 @@ import { VerifyButton } from "../actions/verify";
 import { api, body, type Schemas } from "../api/client";
 import { Notice, ObjectLink, objectLinks, StateBadge, type Column } from "../components";
 import { FormButton } from "../forms";
-import { healthOfNode } from "../objects/health";
+import { domainState, healthOfNode } from "../objects/health";
 import {
   domainOf,
   domainsByUuid,
@@ -173,7 +173,7 @@ export const NodeDetail = detailView(
             "libvirt domain",
             domain && (
               <>
-                <StateBadge state={domain.state} /> {domain.domain}
+                <StateBadge state={domainState(node)} /> {domain.domain}
               </>
             ),
           ],

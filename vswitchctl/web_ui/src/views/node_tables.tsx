@@ -2,8 +2,8 @@
 
 import type { Schemas } from "../api/client";
 import { Badge, objectLinks, type Column } from "../components";
-import { healthOfNode } from "../objects/health";
-import { domainOf, idOf, interfacesOf, isEndpoint, kindTitle, ratesOf, type MapNode } from "../objects/nodes";
+import { domainState, healthOfNode } from "../objects/health";
+import { idOf, interfacesOf, isEndpoint, kindTitle, ratesOf, type MapNode } from "../objects/nodes";
 import { interfaces } from "../state/inventory";
 import {
   hostColumn,
@@ -50,7 +50,7 @@ export const ENDPOINT_COLUMNS: Column<MapNode>[] = [
   healthColumn,
   {
     title: "Kind",
-    value: (node) => [kindTitle(node.kind), domainOf(node)?.state].filter(Boolean).join(", "),
+    value: (node) => [kindTitle(node.kind), domainState(node)].filter(Boolean).join(", "),
     width: 1.1,
   },
   hostColumn,

@@ -138,7 +138,7 @@ function ComponentBar(count: Schemas["PartCount"]) {
   const { kind, total, working, degraded = 0, unchecked, inactive } = count;
   const faulty = count.faulty - degraded;
   const texts = [
-    `${formatNumber(working + degraded)} of ${formatNumber(total)} working`,
+    `${formatNumber(working)} of ${formatNumber(total)} working`,
     degraded && `${degraded} degraded`,
     unchecked && `${unchecked} unchecked`,
     inactive && `${inactive} inactive`,

@@ -82,7 +82,7 @@ const COLUMNS: Column<Row>[] = [
     render: (rule) => rule.number || <span class="soft">default</span>,
     width: 0.7,
   },
-  { title: "Direction", value: (rule) => `${rule.direction}bound`, width: 0.9 },
+  { title: "Direction", value: (rule) => `${rule.direction}bound`, width: 1.1 },
   { ...stateColumn("Action", (rule) => rule.action), width: 0.8, onPhone: "leads" },
   {
     title: "Traffic",
