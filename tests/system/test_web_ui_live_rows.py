@@ -7,9 +7,10 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from tests.support.browser import rows, show
+from tests.support.browser_forms import change_with_button, change_with_form
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.web_ui import page_of
-from tests.support.scenarios.rented_server import FAR4, HOST4, PROVIDER, ask, provider, serving
+from tests.support.scenarios.rented_server import FAR4, FAR6, HOST4, HOST6, PROVIDER, ask, provider, serving
 from tests.support.waiting import until
 
 SITE = """\
@@ -89,3 +90,21 @@ def test_each_row_names_a_trace_that_has_its_verdict(shop: Stack) -> None:
             trace = http.post("/trace", json=ends | {"protocol": "tcp"}).json()
         assert trace.get("delivered") == (row["verdict"] == "allowed"), (row, trace)
         assert trace["delivered"] or "acl web rule 2" in trace["sentence"]
+
+
+def test_an_ipv6_forward_is_added_and_deleted_beside_that_of_ipv4(
+    shop: Stack, browser: Browser, tmp_path: Path
+) -> None:
+    site = SITE.replace(
+        "10.1.0.0/24, gateway: 10.1.0.1", '[10.1.0.0/24, "fd00:1::/64"], gateway: [10.1.0.1, "fd00:1::1"]'
+    )
+    (tmp_path / "shop.yaml").write_text(site.replace("10.1.0.11/24", '[10.1.0.11/24, "fd00:1::11/64"]'))
+    shop.apply(tmp_path / "shop.yaml")
+    with page_of(browser, shop) as page:
+        show(page, "routers/nat")
+        answers = {"Outside port": "8080", "Target": "web1", "Target port": "80", "Host's address": HOST6}
+        change_with_form(page, "Add port forward", answers)
+        until(lambda: ask(PROVIDER, HOST6, 8080, seconds=1, source=FAR6), "the forward is open")
+        change_with_button(page, f"Delete the forward of tcp port 8080 of {HOST6}")
+    until(lambda: not ask(PROVIDER, HOST6, 8080, seconds=1, source=FAR6), "the forward is closed")
+    assert ask(PROVIDER, HOST4, 8080, source=FAR4)

@@ -143,7 +143,7 @@ class _Claims:
         The file lacks this address, so the plan counts it among those of the outside.
         """
         packet = change.packet
-        if packet.destination in HOST_ADDRESSES and self._joins(
+        if packet.destination in (*HOST_ADDRESSES, HOST_IPV6_ADDRESS) and self._joins(
             found, packet.source, Place(INTERNET, packet.destination)
         ):
             return True
@@ -210,7 +210,7 @@ class _Claims:
     def _leads_to(self, found: Difference, packet: Packet, receiver: Place) -> bool:
         if not found.path.is_inbound:
             return packet.destination == receiver.address
-        if is_ipv6(receiver.address):
+        if is_ipv6(receiver.address) != is_ipv6(packet.destination):
             return False
         if not found.path.through_host:
             return parse_address(packet.destination) in found.path.nat_address

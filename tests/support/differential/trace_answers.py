@@ -10,6 +10,7 @@ import httpx
 from tests.support.commands import inside
 from tests.support.differential.addresses import (
     HOST_ADDRESSES,
+    HOST_IPV6_ADDRESS,
     ROUTED_BY_INTERNET,
     TAGGED,
     THROUGH_HOST,
@@ -177,7 +178,7 @@ def _judge_trace(
         tally.counts["traces to an outside server"] += 1
     else:  # The verdict holds only if something answers, which no endpoint behind the exit may be.
         # The file lacks the host's addresses, at which any endpoint may answer through a port forward.
-        is_to_host = packet.destination in HOST_ADDRESSES
+        is_to_host = packet.destination in (*HOST_ADDRESSES, HOST_IPV6_ADDRESS)
         is_right = is_to_host or all(_is_behind(document, receiver, view) for receiver in receivers)
         is_right &= bool(receivers) or not _is_declared_behind(document, packet, view)
         tally.counts["traces to nobody"] += not receivers

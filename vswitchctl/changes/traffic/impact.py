@@ -14,7 +14,7 @@ from vswitchctl.changes.traffic.summary import TrafficSummary
 from vswitchctl.changes.traffic.words import describe_services, join_services, list_services
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.plan import ImpactLine, ImpactView, OutsideView
-from vswitchctl.reachability.addresses import VERSIONS, range_text
+from vswitchctl.reachability.addresses import VERSIONS, range_text, version_of
 from vswitchctl.reachability.outcome import Cause
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import OF_VERSION
@@ -115,6 +115,7 @@ def _describe_outside(
 ) -> Iterator[OutsideView]:
     incoming = found.sender.group.port.is_uplink
     is_forward = bool(way.targets) and way.services != OF_VERSION[4]
+    version = version_of(way.destinations.edges[0])
     ids = found.packets.targets if incoming else found.packets.sources
     for number in ids.numbers():
         index = number - FIRST_STATION
@@ -122,7 +123,7 @@ def _describe_outside(
             incoming=incoming,
             endpoint=inner.members[index].name,
             address=range_text(found.path.nat_address or (inner.primary_of(index) & VERSIONS[6])),
-            service=describe_services(found.packets.services, [4]) if is_forward else "",
+            service=describe_services(found.packets.services, [version]) if is_forward else "",
             through_host=found.path.through_host,
             line=Cause("", way.entity).line(stored.sources),
         )

@@ -314,7 +314,8 @@ class RouterDrops:
             rule = f'iifname "{self.device}" masquerade'
             chains += f"chain out {{ type nat hook postrouting priority srcnat; {rule}; }};"
         if self.forwards:
-            rule = f'iifname != "{self.device}" dnat ip to {self.source}'
+            family = "ip" if self.version == 4 else "ip6"
+            rule = f'iifname != "{self.device}" dnat {family} to {self.source}'
             chains += f"chain in {{ type nat hook prerouting priority dstnat; {rule}; }};"
         copy.watch(chains)
 

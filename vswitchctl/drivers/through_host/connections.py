@@ -42,8 +42,8 @@ class Direction(NamedTuple):
     source_port: int = 0
 
 
-def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool]) -> None:
-    """Delete the entries, except those of TCP, whose original and reply directions pass a test.
+def delete_entries(is_outdated: Callable[[Direction, Direction], bool]) -> None:
+    """Delete the entries whose original and reply directions pass a test.
 
     Linux translates a connection by the rules at its first packet, and such an entry lasts for as long as the
     sender repeats its packets. Raises ApplyError and OSError.
@@ -52,8 +52,6 @@ def delete_datagram_entries(is_outdated: Callable[[Direction, Direction], bool])
     with closing(Channel(0, NETLINK_NETFILTER)) as channel:
         for body, fields in _dump(channel):
             original = _parse(fields[CTA_TUPLE_ORIG])
-            if original.protocol == socket.IPPROTO_TCP:
-                continue
             if is_outdated(original, _parse(fields[CTA_TUPLE_REPLY])):
                 key = attribute(CTA_TUPLE_ORIG | NLA_F_NESTED, fields[CTA_TUPLE_ORIG])
                 deletions.append(request(CT_DELETE, 0, body[:1] + bytes(3) + key))

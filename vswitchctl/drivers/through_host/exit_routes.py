@@ -14,6 +14,7 @@ from vswitchctl.drivers.through_host import sysctls
 from vswitchctl.drivers.through_host.listeners import Listener, find_listeners
 from vswitchctl.drivers.through_host.routes import Address, RouteLookup, Sender, WayOut, list_routes
 from vswitchctl.drivers.through_host.routing_rules import RoutingRule, matching_rules
+from vswitchctl.runtime.grouping import group_by
 from vswitchctl.topology.queries.routing import AnyNetwork
 from vswitchctl.topology.queries.through_host import INTERNET, Exit, port_range
 
@@ -21,14 +22,23 @@ from vswitchctl.topology.queries.through_host import INTERNET, Exit, port_range
 class HostForward(NamedTuple):
     """A port forward with the addresses at which the host opens it now.
 
-    `is_named` is true if the topology file gives the forward an address. Otherwise, the forward uses the
-    addresses of the host's default IPv4 way.
+    `named` is the address that the topology file gives to the forward. Without one, the forward uses the
+    addresses of the host's default IPv4 way. `devices` has the NICs that hold a given address.
     """
 
     protocol: str
     ports: str
     addresses: frozenset[Address]
-    is_named: bool
+    named: Address | None = None
+    devices: frozenset[str] = frozenset()
+
+    @property
+    def is_named(self) -> bool:
+        return self.named is not None
+
+    @property
+    def version(self) -> int:
+        return self.named.version if self.named else 4
 
     def has_port(self, protocol: str, port: int) -> bool:
         return protocol == self.protocol and port in port_range(self.ports)
@@ -37,13 +47,20 @@ class HostForward(NamedTuple):
 class ExitWays(NamedTuple):
     """The ways of one router through its host.
 
-    - `default` has the way to the internet for each IP version.
-    - `further` has the devices that hold an address which the topology file gives to a port forward.
+    `default` has the way to the internet for each IP version.
     """
 
     default: Mapping[int, WayOut]
-    further: frozenset[str]
     forwards: tuple[HostForward, ...]
+
+    @property
+    def further(self) -> frozenset[str]:
+        """Return the devices that hold an address which the topology file gives to an IPv4 forward."""
+        return frozenset[str]().union(*(one.devices for one in self.forwards if one.version == 4))
+
+    def list_entrances(self, forward: HostForward) -> frozenset[str]:
+        """Return the devices through which the clients of a forward are expected."""
+        return self.default[forward.version].devices | forward.devices
 
     def is_forwarded(self, address: Address, protocol: str, port: int) -> bool:
         return any(address in one.addresses and one.has_port(protocol, port) for one in self.forwards)
@@ -51,31 +68,27 @@ class ExitWays(NamedTuple):
     def find_listeners(self) -> set[Listener]:
         """Return the programs of the host that listen at the address and the port of a forward."""
         listeners = set[Listener]()
-        for addresses in {forward.addresses for forward in self.forwards}:
-            forwards = [forward for forward in self.forwards if forward.addresses == addresses]
-            for listener in find_listeners(addresses):
+        by_place = group_by(self.forwards, lambda forward: (forward.addresses, forward.version))
+        for (addresses, version), forwards in by_place.items():
+            for listener in find_listeners(addresses, version):
                 if any(forward.has_port(listener.protocol, listener.port) for forward in forwards):
                     listeners.add(listener)
         return listeners
 
 
 def find_exit_ways(found: Exit) -> ExitWays:
-    named_addresses = dict(found.port_addresses)
-    excluded_devices = topology_devices() if named_addresses else set()
-    further_devices = set[str]()
+    excluded_devices = topology_devices() if found.port_addresses or found.ipv6_ports else set()
     forwards = []
     with RouteLookup() as lookup:
         default = {version: find_default_way(lookup, found, version) for version in INTERNET}
-        for protocol, ports in found.ports:
-            address = named_addresses.get((protocol, ports))
+        for protocol, ports, address in found.list_forwards():
             if address is None:
-                addresses = default[4].addresses
-            else:
-                devices = lookup.devices_with(address) - excluded_devices
-                addresses = frozenset([address] if devices else [])
-                further_devices |= devices
-            forwards.append(HostForward(protocol, ports, addresses, is_named=address is not None))
-    return ExitWays(default, frozenset(further_devices - {"lo"}), tuple(forwards))
+                forwards.append(HostForward(protocol, ports, default[4].addresses))
+                continue
+            devices = lookup.devices_with(address) - excluded_devices
+            addresses = frozenset([address] if devices else [])
+            forwards.append(HostForward(protocol, ports, addresses, address, frozenset(devices - {"lo"})))
+    return ExitWays(default, tuple(forwards))
 
 
 def find_opened_devices(exits: Iterable[Exit]) -> frozenset[str]:
@@ -96,12 +109,10 @@ def find_opened_devices(exits: Iterable[Exit]) -> frozenset[str]:
 
 def describe_closed_forwards(found: Exit) -> Iterator[str]:
     """Yield a phrase for each port forward whose address the host lacks."""
-    named_addresses = dict(found.port_addresses)
-    if not named_addresses:
+    if not found.port_addresses and not found.ipv6_ports:
         return
-    for protocol, ports, addresses, is_named in find_exit_ways(found).forwards:
-        if is_named and not addresses:
-            address = named_addresses[protocol, ports]
+    for protocol, ports, addresses, address, _ in find_exit_ways(found).forwards:
+        if address and not addresses:
             yield f"{protocol} port {ports} stays closed until a NIC of the host has the address {address}"
 
 
@@ -160,7 +171,19 @@ def find_inbound_obstacle(
         return f"it has no route back to {source}"
     if devices & (default.devices | exit_devices):
         return ""
+    if is_named and source.version == 6:
+        return _describe_ipv6_entrance(found, source, devices)
     return _describe_other_device(found, source, destination, devices, is_named=is_named)
+
+
+def _describe_ipv6_entrance(found: Exit, source: Address, devices: Set[str]) -> str:
+    holders = (forward.devices for forward in find_exit_ways(found).forwards if forward.version == 6)
+    if any(devices & some for some in holders):
+        return ""
+    return (
+        "an IPv6 forward is open only on the devices that have its address or the default route, which do "
+        f"not lead to {source}"
+    )
 
 
 def _describe_other_device(

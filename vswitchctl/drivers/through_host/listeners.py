@@ -19,16 +19,21 @@ class Listener(NamedTuple):
     protocol: str
     port: int
     is_root: bool
+    version: int = 4
 
 
-def find_listeners(addresses: Collection[IPv4Address | IPv6Address]) -> set[Listener]:
-    """Return the TCP and UDP sockets that receive the packets for one of these addresses."""
+def find_listeners(addresses: Collection[IPv4Address | IPv6Address], version: int = 4) -> set[Listener]:
+    """Return the TCP and UDP sockets that receive the packets for one of these addresses.
+
+    A socket on `::` may also receive IPv4, which the kernel does not show.
+    """
     listeners = set()
     for protocol in LISTENING_STATES:
         for file in (protocol, f"{protocol}6"):
             for address, listener in _read(protocol, file):
-                if address.is_unspecified or address in addresses:
-                    listeners.add(listener)
+                takes_any = address.is_unspecified and address.version >= version
+                if takes_any or address in addresses:
+                    listeners.add(listener._replace(version=version))
     return listeners
 
 

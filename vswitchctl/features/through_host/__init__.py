@@ -13,6 +13,9 @@ each IPv6 prefix is a route of the host. Prefixes and forwarded ports are claims
 two topologies from overlapping. The transit subnets and device names are hashes of names, and must never
 change.
 
+The host alone translates an IPv6 port forward, straight to its target. It stays closed to the VMs, whose
+packets the host would have to masquerade, so that a denial could no longer tell them from the outside.
+
 The guard
 ---------
 Table exit_guard keeps other hosts from taking the VMs' masqueraded packets for this host's tunnel packets. It

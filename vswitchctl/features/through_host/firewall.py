@@ -14,13 +14,18 @@ from vswitchctl.topology.queries.through_host import INTERNET, Exit, Transit, po
 
 def find_taken_ports(ways: ExitWays) -> Taken:
     """Return the ports of the forwards that another program's rule leads elsewhere."""
-    entrances = tuple(_list_entrances(ways))
-    return ask(TakenPorts(entrances)) if entrances else Taken()
+    for version in INTERNET:
+        entrances = tuple(_list_entrances(ways, version))
+        taken = ask(TakenPorts(entrances)) if entrances else Taken()
+        if taken.ports:
+            return taken
+    return Taken()
 
 
-def _list_entrances(ways: ExitWays) -> Iterator[Entrance]:
-    for forward in sorted(ways.forwards, key=lambda forward: (forward.protocol, forward.ports)):
-        devices = ways.default[4].devices | (ways.further if forward.is_named else frozenset())
+def _list_entrances(ways: ExitWays, version: int) -> Iterator[Entrance]:
+    forwards = (forward for forward in ways.forwards if forward.version == version)
+    for forward in sorted(forwards, key=lambda forward: (forward.protocol, forward.ports)):
+        devices = ways.list_entrances(forward)
         for device, address in product(sorted(devices), sorted(forward.addresses, key=int)):
             yield Entrance(device, address, forward.protocol, port_range(forward.ports))
 
@@ -35,8 +40,7 @@ def find_planned_drops(host_exit: Exit) -> list[Rule]:
         destination = PUBLIC_ADDRESSES[version] if leads_out else None
         # The router translates IPv4, whereas an IPv6 packet keeps the address of its endpoint.
         source = transit.router if version == 4 else list_sources(host_exit, version)[-1]
-        forwards = _list_inbound(ways) if version == 4 else ()
-        drops += ask(_describe(host_exit, transit, source, destination, forwards))
+        drops += ask(_describe(host_exit, transit, source, destination, _list_inbound(ways, version)))
     return list(dict.fromkeys(drops))
 
 
@@ -46,17 +50,17 @@ def find_observed_drops(host_exit: Exit, lost_probes: list[Transit], *, is_inbou
     for transit in host_exit.transits:
         version = transit.subnet.version
         destination = ip_address(INTERNET[version]) if transit in lost_probes else None
-        forwards = _list_inbound(find_exit_ways(host_exit)) if is_inbound and version == 4 else ()
+        forwards = _list_inbound(find_exit_ways(host_exit), version) if is_inbound else ()
         if destination or forwards:
             question = _describe(host_exit, transit, transit.router, destination, forwards)
             drops += ask(question, is_periodic=True)
     return list(dict.fromkeys(drops))
 
 
-def _list_inbound(ways: ExitWays) -> tuple[Entrance, ...]:
+def _list_inbound(ways: ExitWays, version: int) -> tuple[Entrance, ...]:
     """Return the entrances of the clients on the internet. An address on another device is not for them."""
-    way = ways.default[4]
-    entrances = _list_entrances(ways)
+    way = ways.default[version]
+    entrances = _list_entrances(ways, version)
     return tuple(one for one in entrances if one.device in way.devices and one.address in way.addresses)
 
 

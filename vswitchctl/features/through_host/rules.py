@@ -1,11 +1,12 @@
 """Write the nftables rules of an exit host. `features/through_host/__init__.py` explains them."""
 
+import socket
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from ipaddress import collapse_addresses, ip_network
-from typing import Final
+from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink.message import EXIT
 from vswitchctl.drivers.through_host.connections import Direction
@@ -15,7 +16,8 @@ from vswitchctl.drivers.through_host.routes import Address, WayOut
 from vswitchctl.drivers.through_host.witness import WITNESSES
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.topology.queries.routing import AnyNetwork
-from vswitchctl.topology.queries.through_host import INTERNET, Exit
+from vswitchctl.topology.queries.through_host import INTERNET, Exit, Ipv6Port, port_range
+from vswitchctl.topology.resolved.nat import Inside
 
 FROM_ROUTER = f"iifgroup {EXIT}"
 TO_ROUTER = f"oifgroup {EXIT}"
@@ -26,6 +28,22 @@ AFTER_FIREWALLS: Final = 1000
 
 COUNTING_CHAINS: Final = ("arrived", "passed")
 """These chains serve only the health check."""
+
+
+class Ipv6Forward(NamedTuple):
+    """An IPv6 forward whose target has an address."""
+
+    port: Ipv6Port
+    target: Inside
+
+    def takes(self, packet: Direction) -> bool:
+        protocol, ports, address = self.port
+        has_port = PROTOCOL_NAMES.get(packet.protocol) == protocol and packet.port in port_range(ports)
+        return has_port and packet.destination == address
+
+    def has_translated(self, original: Direction, reply: Direction) -> bool:
+        inner = self.target.ip, self.target.port or original.port
+        return self.takes(original) and (reply.source, reply.source_port) == inner
 
 
 def probe_counter(device: str, version: int) -> str:
@@ -50,6 +68,7 @@ class Rules:
     - `restricted` has the devices on which IPv4 forwarding is on only for the routers.
     - `restricts_ipv6` is true if IPv6 forwarding is on only for them.
     - `kept` has the forwarded ports that stay with a program of the host.
+    - `ipv6_forwards` has the forwards that the host translates alone.
     - `has_fib` is true if the kernel can tell a stale copy of the rules by the missing witnesses.
     """
 
@@ -59,6 +78,7 @@ class Rules:
     restricts_ipv6: bool
     kept: Collection[Listener]
     has_fib: bool
+    ipv6_forwards: Collection[Ipv6Forward] = ()
 
     def text(self) -> str:
         """Return the contents of the table."""
@@ -76,15 +96,20 @@ class Rules:
             "passed": (f"filter hook forward priority {AFTER_FIREWALLS}", self._passed()),
             "ports": ("", self._ports(is_named=False)),
             "named_ports": ("", self._ports(is_named=True)),
+            "ipv6_ports": ("", self._ipv6_ports()),
             "prerouting": (
                 "nat hook prerouting priority dstnat",
                 [
                     f"{FROM_ROUTER} jump ports",
                     *_rule("iifname", map(_quoted, entrances), "jump ports"),
                     "jump named_ports",
+                    *self._ipv6_entrances(),
                 ],
             ),
-            "output": ("nat hook output priority -100", ["jump ports", "jump named_ports"]),
+            "output": (
+                "nat hook output priority -100",
+                ["jump ports", "jump named_ports", "jump ipv6_ports"],
+            ),
             "postrouting": ("nat hook postrouting priority srcnat", self._masquerade()),
         }
         lines = [f"counter {name} {{}}" for name in counters]
@@ -168,17 +193,42 @@ class Rules:
 
     def _ports(self, *, is_named: bool) -> Iterator[str]:
         """Yield the rules of the forwards with a `host_address` if `is_named`, or else of those without."""
-        for listener in sorted(self.kept):
-            yield f"{listener.protocol} dport {listener.port} return"
+        yield from self._kept_ports(4)
         for host_exit in self.exits:
             groups = defaultdict[tuple[str, frozenset[Address]], list[str]](list)
             for forward in self.ways[host_exit.device].forwards:
-                if forward.is_named == is_named:
+                if forward.version == 4 and forward.is_named == is_named:
                     groups[forward.protocol, forward.addresses].append(forward.ports)
             for (protocol, addresses), ports in groups.items():
                 for action in ("jump unless_stale", f"dnat ip to {_router_ipv4(host_exit)}"):
                     rest = f"{protocol} dport {_set(ports)} {action}"
                     yield from _rule("ip daddr", map(str, addresses), rest)
+
+    def _kept_ports(self, version: int) -> Iterator[str]:
+        for listener in sorted(self.kept):
+            if listener.version == version:
+                yield f"{listener.protocol} dport {listener.port} return"
+
+    def _list_open_ipv6(self) -> Iterator[tuple[Ipv6Forward, frozenset[str]]]:
+        """Yield the IPv6 forwards whose address the host has, with the devices that let their clients in."""
+        by_port = {forward.port: forward for forward in self.ipv6_forwards}
+        for ways in self.ways.values():
+            for opened in ways.forwards:
+                forward = by_port.get((opened.protocol, opened.ports, opened.named))  # type: ignore[arg-type]
+                if forward and opened.addresses:
+                    yield forward, ways.list_entrances(opened) - self._adopted_bridges()
+
+    def _ipv6_entrances(self) -> Iterator[str]:
+        """Keep the VMs out, because the host would have to masquerade them, which hides them from denials."""
+        devices_by_address = {str(one.port.address): devices for one, devices in self._list_open_ipv6()}
+        for address, devices in devices_by_address.items():
+            yield from _rule(f"ip6 daddr {address} iifname", map(_quoted, devices), "jump ipv6_ports")
+
+    def _ipv6_ports(self) -> Iterator[str]:
+        yield from self._kept_ports(6)
+        for ((protocol, ports, address), target), _ in self._list_open_ipv6():
+            for action in ("jump unless_stale", f"dnat ip6 to {target.text}"):
+                yield f"ip6 daddr {address} {protocol} dport {ports} {action}"
 
     def _masquerade(self) -> Iterator[str]:
         # The reply to a forwarded connection between endpoints must pass through the host too.
@@ -205,22 +255,40 @@ class Rules:
         routers = [ip_network(transit.router) for host_exit in self.exits for transit in host_exit.transits]
         return [*routers, *(prefix for host_exit in self.exits for prefix in host_exit.unique_local)]
 
-    def is_outdated(self, retired: Collection[Address], original: Direction, reply: Direction) -> bool:
+    def is_outdated(
+        self,
+        retired: Collection[Address],
+        closed: Collection[Ipv6Forward],
+        original: Direction,
+        reply: Direction,
+    ) -> bool:
         """Check whether these rules would translate a connection of the host differently.
 
-        `retired` has the addresses that the host no longer prefers as the source of its ways out.
+        `retired` has the addresses that the host no longer prefers as the source of its ways out, and
+        `closed` has the IPv6 forwards that are gone. TCP needs no help otherwise, because a client tries
+        again from another port, and the router ends the connections of an IPv4 forward.
         """
-        routers = list(self._routers_of_port(original))
-        if routers:
-            return any(reply.source != router for router in routers)
+        if any(forward.has_translated(original, reply) for forward in closed):
+            return not any(forward.has_translated(original, reply) for forward in self.ipv6_forwards)
+        if original.protocol == socket.IPPROTO_TCP:
+            return False
+        receivers = list(self._receivers_of_port(original))
+        if receivers:
+            return any(reply.source != receiver for receiver in receivers)
         translated_source = reply.destination  # Replies go to the address with which the packets left.
         is_untranslated = translated_source == original.source
         has_wrong_source = is_untranslated or translated_source in retired
         return has_wrong_source and any(original.source in prefix for prefix in self._masqueraded())
 
-    def _routers_of_port(self, packet: Direction) -> Iterator[object]:
+    def _receivers_of_port(self, packet: Direction) -> Iterator[Address]:
         protocol = PROTOCOL_NAMES.get(packet.protocol, "")
-        if any((listener.protocol, listener.port) == (protocol, packet.port) for listener in self.kept):
+        version = packet.destination.version
+        if any(
+            (one.protocol, one.port, one.version) == (protocol, packet.port, version) for one in self.kept
+        ):
+            return
+        if version == 6:
+            yield from (forward.target.ip for forward in self.ipv6_forwards if forward.takes(packet))
             return
         for host_exit in self.exits:
             if self.ways[host_exit.device].is_forwarded(packet.destination, protocol, packet.port):

@@ -11,13 +11,14 @@ from vswitchctl.diagnostics.flows.packet_fields import Headers
 from vswitchctl.diagnostics.tracing.decision import Decision, Drop
 from vswitchctl.diagnostics.tracing.entry import Sender
 from vswitchctl.diagnostics.tracing.exit_host import has_forward, list_exits
-from vswitchctl.diagnostics.tracing.feature_hooks import Relay, TraceHooks
+from vswitchctl.diagnostics.tracing.feature_hooks import Relay, TraceHooks, Translated
 from vswitchctl.diagnostics.tracing.host_bridges import find_bridge_to_host
 from vswitchctl.diagnostics.tracing.hosts import Hosts
 from vswitchctl.diagnostics.tracing.legs import Leg, Objection, Sending
 from vswitchctl.diagnostics.tracing.packet import address_of, protocol_and_port
 from vswitchctl.drivers.through_host.exit_routes import find_inbound_obstacle, find_obstacle
 from vswitchctl.drivers.through_host.routes import RouteLookup
+from vswitchctl.errors import UserError
 from vswitchctl.model.ip_protocols import PROTOCOL_NAMES
 from vswitchctl.model.state.host_guard import GuardRule
 from vswitchctl.model.views.health import DROPS_INBOUND
@@ -25,9 +26,10 @@ from vswitchctl.model.views.trace import TraceRequest
 from vswitchctl.pipeline.tables import EXIT_GUARD
 from vswitchctl.topology.queries.routing import AnyAddress
 from vswitchctl.topology.queries.through_host import Exit, exits_on, find_exits, port_range
+from vswitchctl.topology.resolved.nat import port_forwards
 
 _REASONS: Final[dict[int | None, str]] = {
-    GuardRule.OWN: "the destination is an address of the exit host, where only forwarded ports are open",
+    GuardRule.OWN: "the destination is an address of the exit host, where only forwarded IPv4 ports are open",
     GuardRule.PEER: "the destination is the tunnel or cluster address of a host",
     GuardRule.PRIVATE: "the destination is in a private subnet of the exit host",
     GuardRule.OTHER_SOURCE: "the source address is not in a subnet of the router",
@@ -41,20 +43,40 @@ def _explain_drop(drop: Drop) -> Decision | None:
 
 def _apply_port_forward(
     hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
-) -> tuple[TraceRequest, Headers]:
+) -> Translated | None:
     """Translate the host's addresses in a trace that starts at the uplink of a router behind this host."""
     address = address_of(request.to)
     if not address:
-        return request, headers
+        return None
     protocol, port = protocol_and_port(request, headers)
     for exit_ in exits_on(source.stored, hosts.names.host):
         if exit_.uplink == source.end and has_forward(exit_, ip_address(address), protocol, port):
+            if ":" in address:
+                return _apply_ipv6_forward(source, exit_, request, headers)
             ipv4_transit = exit_.transits[0]
             sender = address_of(headers.get("nw_src"))
             if sender and any(ip_address(sender) in prefix for prefix in exit_.bridged):
                 headers = {**headers, "nw_src": str(ipv4_transit.host)}
-            return request.model_copy(update={"to": str(ipv4_transit.router)}), headers
-    return request, headers
+            return Translated(request.model_copy(update={"to": str(ipv4_transit.router)}), headers)
+    return None
+
+
+def _apply_ipv6_forward(source: Sender, exit_: Exit, request: TraceRequest, headers: Headers) -> Translated:
+    """Aim a request at the target of the IPv6 forward that takes it."""
+    address = ip_address(address_of(request.to))
+    protocol, port = protocol_and_port(request, headers)
+    protocol = protocol.removesuffix("6")
+    entries = port_forwards(source.topology, exit_.router, version=6)
+    entry = next(one for one in entries if one.address == int(address) and one.takes(protocol, port))
+    (target,) = entry.targets
+    if target.inside is None:
+        raise UserError(f"the port forward leads to {target.name}, which has not joined", "start that VM")
+    inner_port = target.port or port
+    if f"{protocol}_dst" in headers:
+        headers = {**headers, f"{protocol}_dst": str(inner_port)}
+    entering = request.model_copy(update={"to": str(target.inside.ip), "port": inner_port})
+    remark = f"the host forwards port {port} of {address} to port {inner_port} of {target.inside.ip}"
+    return Translated(entering, headers, remark)
 
 
 def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
@@ -73,7 +95,12 @@ def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
     is_named = destination == exit_.transits[0].router and any(
         port in port_range(text) for text in named_ports
     )
+    if destination.version == 6:
+        is_named = source.is_forwarded
     if exit_ in exits_on(source.stored, host):
+        if not is_named and _is_closed_to(exit_, sender, destination):
+            sentence = f"the host drops the packet, because {destination} is a unique local address"
+            return Objection("dropped", f"{sentence}. To reach it, add a forward with an IPv6 'host_address'")
         exit_devices = {other.device for _, other in list_exits(hosts.names.intent, host)}
         reason = find_inbound_obstacle(exit_, sender, destination, exit_devices, is_named=is_named)
         if reason:
@@ -86,6 +113,14 @@ def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
         )
         return Objection("unknown", sentence)
     return None
+
+
+def _is_closed_to(exit_: Exit, sender: AnyAddress, destination: AnyAddress) -> bool:
+    """Check whether a packet is for a unique local prefix, which only the host's own programs reach."""
+    if sender == exit_.transits[-1].host or not any(destination in one for one in exit_.unique_local):
+        return False
+    with RouteLookup() as lookup:
+        return not lookup.devices_with(sender)
 
 
 def _check_firewall(hosts: Hosts, exit_: Exit, sender: AnyAddress) -> Objection | None:
@@ -167,7 +202,7 @@ def _find_way_in(hosts: Hosts, request: Leg, way_out: Exit) -> _WayIn | None:
     address = ip_address(destination)
     protocol, port = protocol_and_port(TraceRequest(source=""), request.frame.fields)
     for topology, exit_ in list_exits(hosts.names.intent, exit_host):
-        is_forward = is_here and has_forward(exit_, address, protocol.removesuffix("6"), port)
+        is_forward = is_here and address.version == 4 and has_forward(exit_, address, protocol, port)
         if is_forward or _is_public(exit_, address):
             return _WayIn(topology, exit_, is_forward)
     return None

@@ -1,7 +1,7 @@
 """The models of a router's NAT settings: address pools, floating IPs and port forwards."""
 
 import re
-from ipaddress import AddressValueError, IPv4Address, summarize_address_range
+from ipaddress import AddressValueError, IPv4Address, IPv6Address, summarize_address_range
 from typing import Annotated, Literal, NamedTuple
 
 from pydantic import AfterValidator, BeforeValidator
@@ -38,6 +38,22 @@ def _parse_ipv4(text: str) -> IPv4Address:
 
 def _parse_outside_address(value: str) -> str:
     return str(_parse_ipv4(value))
+
+
+def _parse_host_address(value: str) -> str:
+    if ":" not in value:
+        return _parse_outside_address(value)
+    try:
+        address = IPv6Address(value.strip())
+    except AddressValueError as error:
+        raise InvalidValue("not an IPv6 address", example="2001:db8::2", detail=error) from error
+    if address.scope_id or address.ipv4_mapped:
+        raise InvalidValue("a port cannot be forwarded on such an address", example="2001:db8::2")
+    return str(address)
+
+
+def _is_ipv6(address: str | None) -> bool:
+    return ":" in (address or "")
 
 
 def _parse_pool(value: str) -> str:
@@ -87,6 +103,7 @@ def names_address(target: str) -> bool:
 
 
 Check = Annotated[str, BeforeValidator(_parse_check)]
+HostAddress = Annotated[str, AfterValidator(_parse_host_address)]
 OuterAddress = Annotated[str, AfterValidator(_parse_outside_address)]
 Pool = Annotated[str, AfterValidator(_parse_pool)]
 Ports = Annotated[str, BeforeValidator(_parse_ports)]
@@ -131,13 +148,14 @@ class Forward(ClosedModel):
             "address in the router's 'nat' key."
         ),
     )
-    host_address: OuterAddress | None = key(
+    host_address: HostAddress | None = key(
         None,
         since="0.10.0",
-        schema=patterns.IPV4,
+        later_values=[("0.15.0", _is_ipv6)],
+        schema=patterns.ADDRESS,
         description=(
-            "The host's own IPv4 address on which a router with 'through_host' accepts the connections. "
-            "Default: the addresses of the device that has the default route."
+            "The host's own IPv4 or IPv6 address on which a router with 'through_host' accepts the "
+            "connections. Default: the IPv4 addresses of the device that has the default route."
         ),
     )
     check: Check | None = key(
@@ -166,6 +184,11 @@ class Forward(ClosedModel):
         """Return the first and the last outside port of the port forward."""
         first, _, last = self.port.partition("-")
         return int(first), int(last or first)
+
+    @property
+    def version(self) -> int:
+        """Return the IP version. The router translates IPv4, whereas its exit host translates IPv6."""
+        return 6 if _is_ipv6(self.host_address) else 4
 
 
 class Range(NamedTuple):

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from ipaddress import IPv4Address
-from typing import NamedTuple
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.nat import FLOATING_RULE, FORWARD_RULE, Forward, names_address, pool_range
 from vswitchctl.model.document.routers import Router
@@ -22,6 +22,8 @@ from vswitchctl.topology.queries.vm_references import (
 )
 from vswitchctl.topology.resolved.endpoints import endpoints_in, endpoints_of
 
+_ADDRESS_TYPES: Final[dict[int, type[IPv4Address | IPv6Address]]] = {4: IPv4Address, 6: IPv6Address}
+
 
 class Inside(NamedTuple):
     """The interface or the virtual IP to which NAT forwards packets.
@@ -32,12 +34,18 @@ class Inside(NamedTuple):
     end: str
     address: int
     port: int = 0
+    version: int = 4
+
+    @property
+    def ip(self) -> IPv4Address | IPv6Address:
+        return _ADDRESS_TYPES[self.version](self.address)
 
     @property
     def text(self) -> str:
         """Return the IP address, followed by ':PORT' if the port is translated."""
-        address = IPv4Address(self.address)
-        return f"{address}:{self.port}" if self.port else str(address)
+        if not self.port:
+            return str(self.ip)
+        return f"[{self.ip}]:{self.port}" if self.version == 6 else f"{self.ip}:{self.port}"
 
 
 class Receiver(NamedTuple):
@@ -56,6 +64,7 @@ class NatTarget:
     text: str
     name: str
     port: int = 0
+    version: int = 4
 
     @property
     def vm(self) -> VmName | None:
@@ -83,18 +92,18 @@ class NatTarget:
 
     @cached_property
     def inside(self) -> Inside | None:
-        """Return where the packets go, or None while no single interface with an IPv4 address fits."""
+        """Return where the packets go, or None while no single interface with such an address fits."""
         if self.is_virtual:
             return Inside("", int(IPv4Address(self.name)), self.port)
-        address = inner_address(self.topology, self.ends[0]) if len(self.ends) == 1 else None
-        return None if address is None else Inside(self.ends[0], address, self.port)
+        address = inner_address(self.topology, self.ends[0], self.version) if len(self.ends) == 1 else None
+        return None if address is None else Inside(self.ends[0], address, self.port, self.version)
 
     @property
     def future(self) -> Inside | None:
-        """Return where the packets will go when the VM joins, if its network assigns it one IPv4 address."""
+        """Return where the packets will go when the VM joins, if its network assigns it one such address."""
         assigned = certain_addresses(self.topology, self.vm) if self.vm else ()
-        ipv4 = [address for address in assigned if ":" not in address]
-        return Inside(self.name, int(IPv4Address(ipv4[0])), self.port) if len(ipv4) == 1 else None
+        fitting = [address for address in map(ip_address, assigned) if address.version == self.version]
+        return Inside(self.name, int(fitting[0]), self.port, self.version) if len(fitting) == 1 else None
 
     @property
     def holders(self) -> tuple[str, ...]:
@@ -117,8 +126,12 @@ class NatEntry:
     forward: Forward | None
 
     @property
+    def version(self) -> int:
+        return self.forward.version if self.forward else 4
+
+    @property
     def address_text(self) -> str:
-        return str(IPv4Address(self.address))
+        return str(_ADDRESS_TYPES[self.version](self.address))
 
     @property
     def is_on_host(self) -> bool:
@@ -146,7 +159,8 @@ class NatEntry:
     def targets(self) -> tuple[NatTarget, ...]:
         """Return the targets, of which a floating IP has exactly one."""
         if self.forward:
-            return tuple(resolve_target(self.topology, self.router, text) for text in self.forward.to)
+            texts = self.forward.to
+            return tuple(resolve_target(self.topology, self.router, text, self.version) for text in texts)
         text = self.router.floating[self.address_text]
         return (NatTarget(self.topology, self.router, text, name=text),)
 
@@ -184,9 +198,11 @@ def floating_ips(topology: Topology, router_name: str) -> Iterator[NatEntry]:
         yield NatEntry(topology, router_name, router, number, pool_range(address).first, forward=None)
 
 
-def port_forwards(topology: Topology, router_name: str) -> Iterator[PortForward]:
-    for number in range(1, len(topology.routers[router_name].forwards) + 1):
-        yield port_forward(topology, router_name, number)
+def port_forwards(topology: Topology, router_name: str, version: int | None = 4) -> Iterator[PortForward]:
+    """Yield the forwards of one IP version, or of both. The switch translates only those of IPv4."""
+    for number, forward in enumerate(topology.routers[router_name].forwards, 1):
+        if version in (None, forward.version):
+            yield port_forward(topology, router_name, number)
 
 
 def port_forward(topology: Topology, router_name: str, number: int) -> PortForward:
@@ -199,7 +215,7 @@ def nat_entries(topology: Topology, router_name: str | None = None) -> Iterator[
     """Yield the floating IPs and then the port forwards of one router, or of each."""
     for name in topology.routers if router_name is None else [router_name]:
         yield from floating_ips(topology, name)
-        yield from port_forwards(topology, name)
+        yield from port_forwards(topology, name, version=None)
 
 
 def find_floating_ip(topology: Topology, address: str) -> NatEntry | None:
@@ -238,18 +254,18 @@ def find_floating_ips_without_forwards(topology: Topology, router_name: str) -> 
     return ends
 
 
-def resolve_target(topology: Topology, router: Router, text: str) -> NatTarget:
+def resolve_target(topology: Topology, router: Router, text: str, version: int = 4) -> NatTarget:
     """Resolve the target of a port forward, such as 'web1:eth0:80'.
 
     If the whole text names an interface, it has no port. For example, 'web1:52:54:00:00:00:80' can name a NIC
     by its MAC address.
     """
     if reference := split_reference_port(text):
-        return NatTarget(topology, router, text, *reference)
+        return NatTarget(topology, router, text, *reference, version=version)
     name, _, port = text.rpartition(":")
     if name and port.isdecimal() and topology.interface(text) is None:
-        return NatTarget(topology, router, text, name, int(port))
-    return NatTarget(topology, router, text, name=text)
+        return NatTarget(topology, router, text, name, int(port), version)
+    return NatTarget(topology, router, text, name=text, version=version)
 
 
 def is_virtual_target(topology: Topology, name: str) -> bool:

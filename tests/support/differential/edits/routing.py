@@ -3,6 +3,7 @@
 from tests.support.differential.addresses import (
     BRANCH_SUBNET,
     HOST_ADDRESSES,
+    HOST_IPV6_ADDRESS,
     NEXT_HOP_MAC,
     OFFICE_NEIGHBOUR,
     PORT_RANGES,
@@ -64,6 +65,22 @@ def add_forward(draft: Draft) -> None:
         forward["host_address"] = random.choice(HOST_ADDRESSES)
     kept = random.choice(([], router["forwards"]))
     router["forwards"] = [*kept, forward]
+
+
+def add_ipv6_forward(draft: Draft) -> None:
+    """Forward a port of the host's IPv6 address, which is valid for a router behind the host."""
+    random = draft.random
+    routers = draft.document["routers"].values()
+    fitting = [router for router in routers if "through_host" in router and draft.has_ipv6(router)]
+    router = random.choice(fitting or list(routers))
+    name, _ = draft.choose_interface(router["networks"])
+    forward = {
+        "port": random.choice(PORT_RANGES),
+        "protocol": "udp" if draft.protocol == "udp" else "tcp",
+        "to": [name + random.choice(("", ":21", ":23"))],
+        "host_address": HOST_IPV6_ADDRESS,
+    }
+    router["forwards"] = [forward, *random.choice(([], router["forwards"]))]
 
 
 def remove_forward(draft: Draft) -> None:
@@ -162,6 +179,7 @@ def change_way_out(draft: Draft) -> None:
 WEIGHTS = {
     change_floating_ip: 8,
     add_forward: 7,
+    add_ipv6_forward: 8,
     remove_forward: 2,
     change_source_nat: 3,
     change_route: 6,

@@ -56,6 +56,40 @@ def test_a_further_way_is_stored_and_needs_the_release_that_opens_it(text):
     assert "0.10.0" in required_releases(topology)
 
 
+IPV6_FORWARD = FILE.replace("ip: 10.1.0.9/24", 'ip: [10.1.0.9/24, "fd00:1::9/64"]').replace(
+    "to: web1}", 'to: web1}, {port: 80, to: web1, host_address: "2001:DB8::2"}'
+)
+
+
+def test_only_a_forward_with_an_ipv6_address_opens_in_ipv6():
+    (without,) = find_exits(load_text(FILE).require())
+    assert not without.ipv6_ports
+    topology = load_text(IPV6_FORWARD).require()
+    (found,) = find_exits(topology)
+    assert found.ports == without.ports
+    assert [tuple(map(str, port)) for port in found.ipv6_ports] == [("tcp", "80", "2001:db8::2")]
+    assert "0.15.0" in required_releases(topology)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("2001:DB8::2", "::1", "cannot forward"),
+        ("2001:DB8::2", "fe80::2", "cannot forward"),
+        ("2001:DB8::2", "2001:db8::2%eth0", "cannot be forwarded"),
+        ("2001:DB8::2", "2001:db8::2/64", "not an IPv6 address"),
+        ("80, to: web1", "80, check: tcp, to: web1", "cannot check"),
+        ("80, to: web1", "80, to: [web1, 'web1:81']", "cannot balance"),
+        ("80, to: web1", "80, to: 10.1.0.9", "cannot lead to an address"),
+        (', "fd00:1::9/64"', "", "no IPv6 address"),
+        ("{port: 80-90,", "{port: 80-90, host_address: '2001:db8::2',", "already forwarded"),
+    ],
+)
+def test_a_mistake_in_an_ipv6_forward_is_refused(old, new, message):
+    errors = load_text(IPV6_FORWARD.replace(old, new)).errors
+    assert any(message in one.message and "forwards[1]" in one.path for one in errors), errors
+
+
 def test_a_router_without_ipv6_leaves_the_ipv6_of_the_host_alone():
     text = FILE.replace("[db]}", f"[db], {EXIT}}}")
     assert [len(found.transits) for found in find_exits(load_text(text).require())] == [2, 1]

@@ -96,6 +96,21 @@ function queryOf(forward: Entry, router: string): ForwardQuery | undefined {
   return to.length ? { router, to, port: String(forward.get("port")), protocol, replaces } : undefined;
 }
 
+function isBehindHost({ subject }: Form, router: string): boolean {
+  const outside = valueAt(subject.topology, ["routers", router, "outside"]);
+  const nodes = Object.values(subject.topology.nodes ?? {});
+  return nodes.some((node) => "through_host" in node && node.through_host && node.network === outside);
+}
+
+function askHostAddress(forward: Entry): string {
+  return forward.ask("host_address", {
+    label: "Host's address",
+    placeholder: "all its IPv4 addresses",
+    hint: "For IPv6, enter one of its IPv6 addresses.",
+    isNarrow: true,
+  });
+}
+
 function askForward(forward: Entry, router: string): FileEdit[] {
   const hint = "For example 8080 or 8000-8100";
   const ports = forward.ask(
@@ -114,7 +129,8 @@ function askForward(forward: Entry, router: string): FileEdit[] {
   const next = { router, to, port: ports, protocol, replaces: former?.replaces } as ForwardQuery;
   const rules = askForwardRules(forward.form, former, next);
   forward.ask("address", { label: "Outside address", placeholder: "that of the router", isNarrow: true });
-  if (protocol !== "tcp") forward.drop("check");
+  const hostAddress = isBehindHost(forward.form, router) ? askHostAddress(forward) : "";
+  if (protocol !== "tcp" || hostAddress.includes(":")) forward.drop("check");
   else
     forward.ask("check", {
       label: "Health check",
@@ -133,7 +149,10 @@ function forwardsOf({ subject }: Form, router: string) {
 function findForward(form: Form, { router, address, protocol, port }: NatRow): Entry {
   const forwards = forwardsOf(form, router);
   const onPort = forwards.filter((other) => other.port === port && (other.protocol ?? "tcp") === protocol);
-  const forward = onPort.find((other) => other.address === address) ?? onPort.find((other) => !other.address);
+  const isIpv6 = (other: Schemas["Forward"]) => other.host_address?.includes(":");
+  const forward =
+    onPort.find((other) => (isIpv6(other) ? other.host_address : other.address) === address) ??
+    onPort.find((other) => !other.address && !isIpv6(other));
   const index = forward ? forwards.indexOf(forward) : forwards.length;
   return form.existing(["routers", router, "forwards", index], `The forward of port ${port}`);
 }
