@@ -29,6 +29,7 @@ def find_host_guard(
         own_addresses.update(_local_addresses(address))
     for exit_ in exits:
         own_addresses.update(transit.host for transit in exit_.transits)
+        own_addresses.update(filter(None, [exit_.host_source]))
 
     tunnel_ends = (text for stored in intent.values() for text in tunnel_addresses(stored.topology).values())
     site = read_site()

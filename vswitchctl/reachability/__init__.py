@@ -60,8 +60,8 @@ A path that may be too deep for Open vSwitch leaves `always` undecided, unless i
 assertion.
 
 `always` covers the first address of each IP version that both sides have, and every address and port group
-that a VM could get. Only TCP, UDP and ping pass NAT. Traffic with `outside` uses IPv4 if the endpoint has it,
-and an outside address is assumed to belong to no exit host.
+that a VM could get. Only TCP, UDP and ping pass NAT. Beside IPv4, a unique local address counts towards
+`outside` only where NAT or a route leads there. An outside address is assumed to belong to no exit host.
 
 Why only writes are checked
 ---------------------------

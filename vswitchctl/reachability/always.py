@@ -9,11 +9,11 @@ path between two parties.
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import chain, product, tee
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from vswitchctl.model.document.assertions import Assertion, Selector
 from vswitchctl.model.entity_id import Section
-from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS, subnets
 from vswitchctl.reachability.attachments import attachment_of
 from vswitchctl.reachability.connections import RoundTrip, find_drops, usable_round_trips
 from vswitchctl.reachability.deep_paths import check_depth
@@ -46,7 +46,10 @@ from vswitchctl.reachability.services import (
     choose_service,
 )
 from vswitchctl.reachability.stations import Label, Station
+from vswitchctl.topology.queries.through_host import UNIQUE_LOCAL
 from vswitchctl.topology.similar_names import list_some
+
+_UNIQUE_LOCAL: Final = subnets([UNIQUE_LOCAL])
 
 
 class _Side(NamedTuple):
@@ -85,7 +88,7 @@ def _check_sides(site: Site, senders: Sequence[_Side], receivers: Sequence[_Side
         if pair is None or (sender.is_outside and receiver.is_outside):
             continue
         is_checked = True
-        packet_sets = _asserted_packets(sender, receiver, wanted)
+        packet_sets = _asserted_packets(site, sender, receiver, wanted)
         if not packet_sets:
             return _without_common_version(pair)
         for packets in packet_sets:
@@ -261,7 +264,7 @@ def _members(side: _Side, addresses: Ranges) -> Iterator[Station]:
     return (member for member in _all_members(side) if member.addresses & addresses)
 
 
-def _asserted_packets(sender: _Side, receiver: _Side, wanted: Ranges) -> list[PacketSet]:
+def _asserted_packets(site: Site, sender: _Side, receiver: _Side, wanted: Ranges) -> list[PacketSet]:
     """Return the asserted connections of each IP version that both sides have."""
     packet_sets = [
         PacketSet(
@@ -271,9 +274,28 @@ def _asserted_packets(sender: _Side, receiver: _Side, wanted: Ranges) -> list[Pa
     ]
     # A packet set is empty if one of its three sets is.
     packet_sets = [packets for packets in packet_sets if all(packets)]
-    if sender.is_internet or receiver.is_internet:
-        return packet_sets[:1]  # For the internet, only the first common IP version is checked.
+    if len(packet_sets) > 1 and (sender.is_internet or receiver.is_internet):
+        ipv4, ipv6 = packet_sets
+        return [ipv4, *_narrow_unique_local(site, sender, receiver, ipv6)]
     return packet_sets
+
+
+def _narrow_unique_local(site: Site, sender: _Side, receiver: _Side, packets: PacketSet) -> list[PacketSet]:
+    """Keep the connections of a unique local address only as far as NAT or a route takes them outside.
+
+    Such an address does not exist on the internet, so a site that publishes nothing in IPv6 lacks nothing.
+    """
+    sources, targets, services = packets
+    kept = [PacketSet(sources - _UNIQUE_LOCAL, targets - _UNIQUE_LOCAL, services)]
+    for way, _, _ in _list_round_trips(site, sender, receiver, packets):
+        arriving = way.targets or way.destinations
+        if (way.sources | arriving) & _UNIQUE_LOCAL:
+            inside = packets._replace(services=way.after_nat(way.services))
+            if sender.is_internet:
+                kept.append(inside._replace(targets=arriving))
+            else:
+                kept.append(inside._replace(sources=way.sources))
+    return [some for some in kept if all(some)]
 
 
 def _failures(
@@ -387,6 +409,8 @@ def _broken(
             cause = causes[0]
         advice = stand_in_remedy(site.topology, example)
         remedy = f"allow the connection in the ACLs, or change the assertion{advice}"
+    if source in VERSIONS[6] and (sender.is_internet or receiver.is_internet):
+        remedy += ". To assert only IPv4, select the endpoints with the 'cidr' of their IPv4 addresses"
     return Outcome(
         "broken",
         f"{example.sender.name} cannot reach {example.receiver.name} with {example.text}",

@@ -146,6 +146,8 @@ def _make_question(
     """Yield the question about two selections, unless the packets cannot answer it."""
     tried = [pair for pair in product(senders.places, receivers.places) if _is_tried(*pair)]
     pairs = [pair for pair in tried if not _is_ambiguous(document, pair)]
+    if {"outside": True} in (senders.selector, receivers.selector):  # A unique local address need not count.
+        pairs = [pair for pair in pairs if not any(end.address.startswith("fd") for end in pair)]
     if not pairs:
         return
     is_whole = senders.is_whole and receivers.is_whole and pairs == tried
@@ -179,7 +181,7 @@ def _select_addresses(places: list[Place]) -> list[Selection]:
 
 
 def _select_names(document: Document, places: list[Place]) -> Iterator[Selection]:
-    clients = [place for place in places if place.namespace == INTERNET and place.address in CLIENTS[:2]]
+    clients = [place for place in places if place.namespace == INTERNET and place.address in CLIENTS]
     yield Selection({"outside": True}, clients, is_whole=False)
     primary = [place for place in places if not place.is_outside and is_primary(document, place)]
     for name in list(list_interfaces(document))[::2]:

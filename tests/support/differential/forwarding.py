@@ -45,6 +45,9 @@ def with_annex(document: Document, random: Random, *, any_source: bool | None) -
 
 def _add_annex(draft: Draft, name: str, *, any_source: bool | None) -> None:
     document, random = draft.document, draft.random
+    for interface in list_interfaces(document).values():
+        if interface.get("trunk") == "all":  # It would have to carry the annex, which has no VLAN.
+            del interface["trunk"]
     node = document["nodes"][name]
     network = list_interfaces(document)[name]["network"]
     subnets = document["networks"][network]["subnets"]

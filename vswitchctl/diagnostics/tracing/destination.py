@@ -25,7 +25,7 @@ from vswitchctl.pipeline.tables import FLOOD, ROUTE
 from vswitchctl.topology.queries.dhcp import link_local_address
 from vswitchctl.topology.queries.nat import outer_owner
 from vswitchctl.topology.queries.owned_subnets import owns
-from vswitchctl.topology.queries.routing import find_router, is_routed, router_of
+from vswitchctl.topology.queries.routing import find_router, is_routed, router_of, routes_to_outside
 from vswitchctl.topology.queries.virtual_ips import possible_holders
 from vswitchctl.topology.resolved.nat import list_holders
 
@@ -60,6 +60,25 @@ def find_addressee(hosts: Hosts, source: Sender, request: TraceRequest, headers:
     holders = _locate_holders(hosts, source, ends)
     # Only the trace can show which endpoint holds a virtual IP now.
     return Addressee(None, virtual_ip, holders) if holders else Addressee(endpoint)
+
+
+def aim_through_outside(hosts: Hosts, source: Sender, request: TraceRequest) -> TraceRequest:
+    """Replace a name with its IPv6 address if only the outside can connect the two routers.
+
+    IPv6 is not translated, so the name of another tenant's endpoint stands for an address that is reachable.
+    """
+    uses_ipv6 = request.version == 6 or (not request.version and not source.addresses(4))
+    if not request.to or address_of(request.to) or not source.is_endpoint or not uses_ipv6:
+        return request
+    to = hosts.find_endpoint(request.to)
+    if goal_of(source, to).apart and _is_routed_outside(source) and _is_routed_outside(to):
+        return request.model_copy(update={"to": to.addresses(6)[0]})
+    return request
+
+
+def _is_routed_outside(end: Sender) -> bool:
+    router = find_router(end.topology, end.network)
+    return bool(router and end.addresses(6) and routes_to_outside(end.topology, router, 6))
 
 
 def choose_goal(source: Sender, addressee: Addressee, request: TraceRequest, packet: Packet) -> Destination:

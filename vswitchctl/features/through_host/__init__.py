@@ -16,6 +16,9 @@ change.
 The host alone translates an IPv6 port forward, straight to its target. It stays closed to the VMs, whose
 packets the host would have to masquerade, so that a denial could no longer tell them from the outside.
 
+The host's own IPv6 connections take that route too, even if it has a port in the network. They then get the
+source `Exit.host_source`, which the rules that name the port or its network match.
+
 The guard
 ---------
 Table exit_guard keeps other hosts from taking the VMs' masqueraded packets for this host's tunnel packets. It

@@ -34,7 +34,7 @@ def find_planned_drops(host_exit: Exit) -> list[Rule]:
     """Return the rules that would drop the router's connections to the internet, or its forwarded ones."""
     ways = find_exit_ways(host_exit)
     drops: list[Rule] = []
-    for transit in host_exit.transits:
+    for transit in host_exit.used_transits:
         version = transit.subnet.version
         leads_out = ways.default[version].devices and not host_exit.only_forwards
         destination = PUBLIC_ADDRESSES[version] if leads_out else None

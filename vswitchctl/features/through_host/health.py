@@ -66,28 +66,25 @@ class ExitObserver:
     def _judge(self, host_exit: Exit, network: str, host: str) -> Fault:
         view = partial(Fault, kind="exit", name=host_exit.device)
         fault = partial(view, cause=f"exit:{host}:{host_exit.device}")
+        transits = host_exit.used_transits
         with RouteLookup() as lookup:
             misrouted = _find_misrouted(lookup, host_exit)
-            devices = {
-                transit: _default_devices(lookup, host_exit, transit) for transit in host_exit.transits
-            }
+            devices = {transit: _default_devices(lookup, host_exit, transit) for transit in transits}
         # Linux keeps the routes of a device without a carrier.
         states = read_link_states(set[str]().union(*devices.values()))
         working = {device for device, state in states.items() if state is LinkState.UP}
         routed = [
-            transit
-            for transit in host_exit.transits
-            if transit.router not in misrouted and devices[transit] & working
+            transit for transit in transits if transit.router not in misrouted and devices[transit] & working
         ]
         dropped, counters = _probe(host_exit, [] if host_exit.only_forwards else routed)
         drops_inbound = self._drops_inbound(host_exit.device, counters)
         # Each transit stands for one IP version. It is lost if the firewall drops it or it has no route.
-        lost = [transit for transit in host_exit.transits if transit in dropped or transit not in routed]
+        lost = [transit for transit in transits if transit in dropped or transit not in routed]
         blocks = tuple(Blockage(network=network, next_hop=str(transit.host)) for transit in lost)
-        is_ipv4_lost = host_exit.transits[0] in lost
-        health = Health.DOWN if is_ipv4_lost else Health.DEGRADED
+        is_first_lost = transits[0] in lost
+        health = Health.DOWN if is_first_lost else Health.DEGRADED
         # An inbound drop may be minutes old, and so does not explain why the way out is lost now.
-        if dropped or (drops_inbound and not is_ipv4_lost):
+        if dropped or (drops_inbound and not is_first_lost):
             firewalls = running_firewalls()
             names = f" ({' and '.join(firewalls)})" if firewalls else ""
             traffic = f"the {_versions(dropped)} packets of" if dropped else "new connections to"
@@ -112,7 +109,7 @@ class ExitObserver:
                 blocks=blocks,
             )
         # Unique local addresses are also useful on a host without IPv6, so only a public prefix needs it.
-        if is_ipv4_lost or (lost and _has_public_ipv6(host_exit)):
+        if is_first_lost or (lost and _has_public_ipv6(host_exit)):
             unplugged = min(devices[lost[0]], default="")
             obstacle = f"host {host} has no {_versions(lost)} default route"
             if unplugged:
@@ -179,9 +176,11 @@ def _default_devices(lookup: RouteLookup, host_exit: Exit, transit: Transit) -> 
 def _find_misrouted(lookup: RouteLookup, host_exit: Exit) -> dict[Address, str]:
     """Return the sources of a router that the host's routing rules cut off, each with the reason."""
     misrouted = {}
-    for version, internet in INTERNET.items():
+    for transit in host_exit.used_transits:
+        version = transit.subnet.version
+        internet = INTERNET[version]
         # Unique local addresses are also useful behind a VPN that blocks IPv6, so that is not a fault.
-        needs_route = version == 4 or _has_public_ipv6(host_exit)
+        needs_route = transit == host_exit.used_transits[0] or _has_public_ipv6(host_exit)
         if not needs_route and not lookup.way(ip_address(internet)).devices:
             continue
         for source in list_sources(host_exit, version):

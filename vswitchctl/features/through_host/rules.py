@@ -231,6 +231,10 @@ class Rules:
                 yield f"ip6 daddr {address} {protocol} dport {ports} {action}"
 
     def _masquerade(self) -> Iterator[str]:
+        for host_exit in self.exits:
+            if host_exit.host_source:
+                own = f'oifname "{host_exit.device}" ip6 saddr {host_exit.transits[1].host}'
+                yield f"{own} snat ip6 to {host_exit.host_source}"
         # The reply to a forwarded connection between endpoints must pass through the host too.
         hairpin = f"{TO_ROUTER} ct status dnat masquerade"
         yield f"{FROM_ROUTER} {hairpin}"

@@ -46,6 +46,8 @@ def _apply_port_forward(
 ) -> Translated | None:
     """Translate the host's addresses in a trace that starts at the uplink of a router behind this host."""
     address = address_of(request.to)
+    if translated := _apply_host_source(hosts, source, request, headers):
+        return translated
     if not address:
         return None
     protocol, port = protocol_and_port(request, headers)
@@ -58,6 +60,17 @@ def _apply_port_forward(
             if sender and any(ip_address(sender) in prefix for prefix in exit_.bridged):
                 headers = {**headers, "nw_src": str(ipv4_transit.host)}
             return Translated(request.model_copy(update={"to": str(ipv4_transit.router)}), headers)
+    return None
+
+
+def _apply_host_source(
+    hosts: Hosts, source: Sender, request: TraceRequest, headers: Headers
+) -> Translated | None:
+    """Give an IPv6 packet of the host the source by which rules know the host's port."""
+    sender = address_of(headers.get("ipv6_src"))
+    for exit_ in exits_on(source.stored, hosts.names.host):
+        if exit_.uplink == source.end and exit_.host_source and sender == str(exit_.transits[1].host):
+            return Translated(request, {**headers, "ipv6_src": str(exit_.host_source)})
     return None
 
 
@@ -98,11 +111,12 @@ def _admit(hosts: Hosts, sent: Sending) -> Objection | None:
     if destination.version == 6:
         is_named = source.is_forwarded
     if exit_ in exits_on(source.stored, host):
-        if not is_named and _is_closed_to(exit_, sender, destination):
-            sentence = f"the host drops the packet, because {destination} is a unique local address"
-            return Objection("dropped", f"{sentence}. To reach it, add a forward with an IPv6 'host_address'")
+        if sender == exit_.host_source:
+            return None
         exit_devices = {other.device for _, other in list_exits(hosts.names.intent, host)}
         reason = find_inbound_obstacle(exit_, sender, destination, exit_devices, is_named=is_named)
+        if not is_named and _is_closed_to(exit_, sender, destination):
+            reason = f"{destination} is unique local. To reach it, add a forward with an IPv6 'host_address'"
         if reason:
             return Objection("dropped", f"the host drops the packet, because {reason}")
         return _check_firewall(hosts, exit_, sender)
