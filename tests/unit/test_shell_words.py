@@ -70,7 +70,7 @@ PLAIN_IN_FILE: dict[str, set[str]] = {
     "diagnostics/doctor/reconcile.py": {"name"},
     "diagnostics/tracing/controlled/connection.py": {"command"},
     "diagnostics/verification/unknowns.py": {"bridge.name"},
-    "drivers/host_firewall.py": {"device", "direction", "option"},
+    "drivers/host_firewall.py": {"device", "direction", "option", "port"},
     "drivers/libvirt/units.py": {"'virtnetworkd virtqemud' if is_modular else 'libvirtd'"},
     "drivers/netlink/wireguard/requirements.py": {"setting"},
     "drivers/ovsdb/ovs_locations.py": {"units[0].removesuffix('.service')"},

@@ -1,4 +1,4 @@
-"""Declared, joined and adopted VMs get the same answers, and those agree with real packets.
+"""Declared, joined and adopted VMs and VPN clients get the same answers, and those agree with real packets.
 
 Set TWIN_SEEDS, as in `TWIN_SEEDS=7,8,9`, to try other sites. `tests/support/twins/` has the questions.
 """

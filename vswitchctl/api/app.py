@@ -54,6 +54,7 @@ from vswitchctl.api.routes import (
     verify,
     vm_addresses,
     vms,
+    vpn,
     warnings,
 )
 from vswitchctl.api.routes.events import SharedSubscription
@@ -85,6 +86,7 @@ ROUTE_MODULES = (
     policy,
     vms,
     vm_addresses,
+    vpn,
     live_migration,
     migration_history,
     trace,

@@ -49,6 +49,7 @@ from vswitchctl.features.conntrack.views import ConnectionService
 from vswitchctl.features.dns_rules.views import LearnedAddressService
 from vswitchctl.features.links.holds import LinkHolds
 from vswitchctl.features.qos.views import QosCounterService
+from vswitchctl.features.vpn.service import VpnService
 from vswitchctl.hosts.maintenance.service import Maintenance
 from vswitchctl.hosts.recovery.health import create_saved_intent_check
 from vswitchctl.intent.full_replica import Database, read_including
@@ -126,6 +127,7 @@ class Host:
             store, self.inventory, self.planner, self.operations, acl_log.journal, self.vms.convert_adoptions
         )
         self.files = TopologyFiles(store, settings().pki_dir, settings().state_dir)
+        self.vpn = VpnService(local_store.read, self.files, peers, settings().state_dir)
         self.history_service = HistoryService(store)
         self.maintenance = maintenance
         self.link_holds = LinkHolds(store, local_store, loop, peers)

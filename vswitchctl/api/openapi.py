@@ -22,6 +22,7 @@ TAGS: Final = {
     "bridges": "The bridges that vswitchctl created for the topologies.",
     "ports": "The ports of the bridges that vswitchctl created.",
     "links": "Links between nodes.",
+    "vpn": "The laptops and offices that connect with WireGuard.",
     "nodes": (
         "Nodes and their interfaces. You can add, replace or remove one node (a namespace or VM) at a "
         "time. The request includes the links of that node."

@@ -43,6 +43,8 @@ def find_namespace(client: Client, name: str) -> LocalNamespace:
     if named[0]["kind"] == "vm":
         console = shell_command("virsh console", named[0]["domain"])
         raise UserError(f"'{name}' is a VM", f"use ssh, or on its host: {console}")
+    if named[0]["kind"] == "wireguard":
+        raise UserError(f"'{name}' is a VPN client", "run the command on that machine")
     raise UserError(f"the {named[0]['kind']} '{name}' has no namespace", "run the command on the host itself")
 
 

@@ -46,6 +46,7 @@ SECTIONS: Final = {
         "group": "acl_edit",
         "node": "node",
         "link": "link",
+        "vpn": "vpn",
         "confirm": "confirm",
         "history": "history",
         "rollback": "history",

@@ -160,7 +160,7 @@ def _add_probe_results(
         view = view.model_copy(update={"probe": probe, "differences": (*view.differences, *differences)})
         if not vms:
             return view
-        all_vms = {one.name for one in interfaces if one.kind == "vm"}
+        all_vms = {one.name for one in interfaces if one.kind in ("vm", "wireguard")}
         cases = list(list_cases(view, sources, targets, all_vms))
         selected_vms = all_vms & (targets if request.to else sources)
         return add_vm_probes(lambda: context.client(ctx), view, cases, selected_vms, probe)

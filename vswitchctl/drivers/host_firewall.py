@@ -104,6 +104,21 @@ def describe_opening_ports(host: str = "", source: str = "") -> str:
     return f"{subject} runs {name}. {remedy.describe(request)}"
 
 
+def udp_port_remedy(port: int, version: int) -> Remedy:
+    """Return how to let every client reach a UDP port of this host."""
+    firewalls = running_firewalls()
+    if "ufw" in firewalls:
+        return _ufw([f"ufw allow {port}/udp"])
+    if "firewalld" in firewalls:
+        return _firewalld([f"--add-port={port}/udp"], "--remove-port")
+    rules = [_Match(f"udp dport {port}", f"-p udp --dport {port}")]
+    dropping = find_dropping_chains("input")
+    chains = _for_versions(dropping.by_default, [version]) or _for_versions(dropping.selectively, [version])
+    if not chains:  # No visible rule drops, so assume iptables-legacy.
+        return _iptables("INPUT", version, rules)
+    return _join(_accept_in(chain, rules) for chain in chains)
+
+
 def _port_rules(address: str, version: int) -> list[_Match]:
     family = "ip" if version == 4 else "ip6"
     return [

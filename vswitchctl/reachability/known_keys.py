@@ -27,6 +27,7 @@ KNOWN_KEYS: Final = {
     "router": "tenant networks connects outside nat",
     "tun": _NODE_KEYS,
     "vm": _NODE_KEYS,
+    "wireguard": _NODE_KEYS,
 }
 """The keys of each kind of object that are modelled, or that neither allow nor block traffic."""
 

@@ -110,7 +110,7 @@ ROUTES = (
         portgroups subnets addresses routers routes nat groups qos meters queues macs
         acls acls:summary acls/names acls/log acl-audits/t1-5
         acl-audits:local?topology=site&interface=t1-5:eth0
-        vms vms:networks migrations connections connections?limit=100
+        vpn-clients vms vms:networks migrations connections connections?limit=100
         flows flows?limit=100 flows?port=t1-1:eth0 flows/groups flows/ports
         stats/switches stats/flow/{dpid}
         """.split()  # noqa: SIM905  # A list would need a line for each path.
@@ -181,6 +181,11 @@ _REASONS = {
     ),
     "It needs a second host, and does the same work as GET /hosts/{name}/maintenance.": (
         "cluster maintenance",
+    ),
+    "It needs WireGuard, and `vpn` measures a hub with many clients.": (
+        *("vpn add", "vpn config", "vpn list", "vpn new-key", "vpn remove"),
+        *("Client.add_vpn_client", "Client.remove_vpn_client", "Client.vpn_clients"),
+        "GET /topologies/{topology}/vpn-clients/{name}/config",
     ),
     "It changes one row, after the work of GET /warnings.": ("warning accept", "warning withdraw"),
     "It starts or stops the daemon, as `restart` does.": ("up", "down", "run", "sandbox"),

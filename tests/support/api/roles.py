@@ -23,6 +23,7 @@ class Ask:
 TRACE = {"source": "red1:eth0", "to": "red2:eth0"}
 SWITCH = {"commands": [{"command": "ofproto/trace", "arguments": ["br-1", "arp,in_port=1"]}]}
 NODE = {"node": {"kind": "namespace", "tenant": "red"}}
+VPN_CLIENT = {"key": "kX6rRwN71hLq6kenSF5FDCTPW0P/88NcV7Ct+pqKjA8="}
 NIC = {"mac": "52:54:00:00:00:09"}
 
 TABLE = {
@@ -103,6 +104,16 @@ TABLE = {
     "GET /links/{topology}/{a}/{b}/hold": Ask("/links/shared/a/b/hold", V),
     "PUT /links/{topology}/{a}/{b}/hold": Ask("/links/shared/a/b/hold", O),
     "DELETE /links/{topology}/{a}/{b}/hold": Ask("/links/shared/a/b/hold", O, 204),
+    "GET /vpn-clients": Ask("/vpn-clients", V),
+    "GET /topologies/{topology}/vpn-clients/{name}/config": Ask("/topologies/shared/vpn-clients/a/config", O),
+    "POST /topologies/{topology}/vpn-clients/{name}:plan": Ask(
+        "/topologies/none/vpn-clients/a:plan", O, 404, body=VPN_CLIENT
+    ),
+    "PUT /topologies/{topology}/vpn-clients/{name}": Ask(
+        "/topologies/none/vpn-clients/a", O, 404, body=VPN_CLIENT
+    ),
+    "DELETE /topologies/{topology}/vpn-clients/{name}": Ask("/topologies/none/vpn-clients/a", O, 404),
+    "POST /topologies/{topology}/tenants/{tenant}/vpn-key": Ask("/topologies/shared/tenants/a/vpn-key", O),
     "GET /hosts/{name}/liveness": Ask("/hosts/hv3/liveness", V),
     "POST /vms/{domain}/release": Ask("/vms/both/release", O),
     "GET /vms": Ask("/vms", V, tenant=200),

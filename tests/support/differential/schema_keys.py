@@ -38,6 +38,8 @@ LEFT_OUT = {
     "It changes how the host uses its devices, which the outside keeps the same for all topologies.": """
         Bond.* Uplink.bond Uplink.shared_with_host HostPort.* LinuxBridge.external LinuxBridge.device""",
     "It needs a program that serves the TUN device.": "Tun.*",
+    "It needs a machine at the other end of WireGuard, which the twin test has.": """
+        VpnClient.* Vpn.* Tenant.vpn""",
     "The targets would have to listen all the time, but they listen only during a probe.": "Forward.check",
     "The answers count every target as reached, but all packets of a client would go to one.": """
         Forward.affinity""",

@@ -10,7 +10,7 @@ hosts:
     labels: {rack: a}
     description: first
   hv2: {address: 192.0.2.2/24, mtu: 9000}
-tenants: {red: {description: first}, blue: {}, green: {}}
+tenants: {red: {description: first, vpn: {address: vpn.example.org, port: 51821, host: hv1}}, blue: {}, green: {}}
 networks:
   web:
     tenant: red
@@ -186,6 +186,14 @@ nodes:
     standalone: false
     resolve_names: true
     interfaces: {adm0: {network: web, ip: 10.1.0.5/24}}
+  laptop:
+    kind: wireguard
+    description: a VPN client
+    host: hv1
+    tenant: red
+    bridge: br-hv1
+    key: kX6rRwN71hLq6kenSF5FDCTPW0P/88NcV7Ct+pqKjA8=
+    interfaces: {eth0: {network: web, ip: 10.1.0.6/24}}
   vpn:
     kind: tun
     description: tunnel

@@ -1,4 +1,4 @@
-"""Ask a site a question, and compare the answers of the three sites without their origin."""
+"""Ask a site a question, and compare the answers of the sites without their origin."""
 
 import json
 import re
@@ -13,7 +13,7 @@ from tests.support.twins.site import Site
 
 _VOLATILE = {
     *("packets", "bytes", "dropped", "age", "time", "uuid", "since", "seconds"),
-    *("first_reply_ms", "round_trips_ms", "round_trip_ms", "observations"),
+    *("first_reply_ms", "round_trips_ms", "round_trip_ms", "observations", "read_at"),
 }
 """Two runs of one site differ in these fields too."""
 
@@ -40,8 +40,8 @@ class Answer(NamedTuple):
 
 
 def list_spellings(site: Site, vm: Vm) -> list[str]:
-    names = [vm.name, f"{vm.name}:{vm.mac}", f"{NAME}/{vm.name}"]
-    return [*names, vm.address, f"{vm.address}/24", vm.mac, site.taps[vm.name]]
+    names = [vm.name, vm.end(site.origin), f"{NAME}/{vm.name}"]
+    return [*names, vm.address, f"{vm.address}/24", vm.mac, site.taps.get(vm.name, vm.name)]
 
 
 def _choose_words(site: Site, question: Question) -> dict[str, object]:
@@ -104,11 +104,20 @@ def find_differences(question: Question, answers: Mapping[Origin, Answer]) -> It
     }
     first, *others = comparable or [None]
     for origin in others:
-        expected = sorted(comparable[first] - comparable[origin])
-        actual = sorted(comparable[origin] - comparable[first])
+        facts = comparable[first], comparable[origin]
+        if origin is Origin.CLIENT:
+            facts = _with_plain_names(facts[0]), _with_plain_names(facts[1])
+        expected = sorted(facts[0] - facts[1])
+        actual = sorted(facts[1] - facts[0])
         if expected or actual:
             difference = f"only {first} has {_shorten(expected)}, and only {origin} {_shorten(actual)}"
             yield f"{answers[origin].asked}: {difference}"
+
+
+def _with_plain_names(facts: set[str]) -> set[str]:
+    """Write 'web' for that machine's interface, which a file and an answer spell differently for a client."""
+    interface = rf"({NAME}/)?(web|db)(:eth0|(:[0-9a-f]{{2}}){{6}})?"
+    return {re.sub(interface, r"\2", fact) for fact in facts}
 
 
 def _shorten(facts: list[str]) -> str:

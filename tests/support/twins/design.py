@@ -2,10 +2,13 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from hashlib import sha256
 from random import Random
 from typing import Any, NamedTuple
 
 import yaml
+
+from vswitchctl.pki.wireguard_keys import KeyPair, pair_of
 
 NAME = "office"
 """`adopt` gives the topology and its network the name that libvirt has for the network."""
@@ -23,12 +26,24 @@ class Origin(StrEnum):
     DECLARED = "declared"
     JOINED = "joined"
     ADOPTED = "adopted"
+    CLIENT = "client"
+    """The two machines are no VMs, and connect with WireGuard."""
+
+
+VM_ORIGINS = (Origin.DECLARED, Origin.JOINED, Origin.ADOPTED)
 
 
 class Vm(NamedTuple):
     name: str
     mac: str
     address: str
+
+    @property
+    def keys(self) -> KeyPair:
+        return pair_of(sha256(self.mac.encode()).digest())
+
+    def end(self, origin: Origin) -> str:
+        return f"{self.name}:{'eth0' if origin is Origin.CLIENT else self.mac}"
 
 
 @dataclass(frozen=True)
@@ -98,7 +113,7 @@ def write_file(design: Design, origin: Origin, *, denied: int | None = None) -> 
     """Return the file with rules, a limit and a port forward. `denied` replaces the port of the design."""
     settings = {"acls": "vms", "port_security": design.port_security, "qos": "slow"}
     document = _describe(design, origin, settings)
-    web = f"{NAME}/web"
+    web = design.web.end(origin) if origin is Origin.CLIENT else f"{NAME}/web"
     document["routers"]["edge"]["forwards"] = [{"port": design.published, "to": f"{web}:{HTTP}"}]
     peers = {"name": {"interface": web}, "group": {"group": "front"}, "address": {"cidr": design.web.address}}
     denial = {"action": "deny", "protocol": "tcp", "log": True}
@@ -121,6 +136,11 @@ def _describe(design: Design, origin: Origin, settings: dict[str, Any]) -> dict[
             for vm in design.vms:
                 interfaces = {vm.mac: {"network": NAME, "ip": f"{vm.address}/24", **settings}}
                 nodes[vm.name] = {"kind": "vm", "domain": vm.name, "bridge": BRIDGE, "interfaces": interfaces}
+        case Origin.CLIENT:
+            for vm in design.vms:
+                interface = {"network": NAME, "ip": f"{vm.address}/24", "mac": vm.mac, **settings}
+                interfaces = {"eth0": interface | {"port_security": True}}
+                nodes[vm.name] = {"kind": "wireguard", "key": vm.keys.public, "interfaces": interfaces}
         case Origin.JOINED:
             network |= {**published, "addresses": {vm.name: vm.address for vm in design.vms}}
         case Origin.ADOPTED:

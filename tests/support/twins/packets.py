@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from tests.support.installed.sockets import connect
 from tests.support.twins.answers import list_spellings
-from tests.support.twins.design import DOMAIN, ECHO, HTTP, NAME, SERVER, SERVER_NAME, Design
+from tests.support.twins.design import DOMAIN, ECHO, HTTP, NAME, SERVER, SERVER_NAME, Design, Origin
 from tests.support.twins.site import Site
 from tests.support.vms.adoption import HOST
 from vswitchctl.runtime.time_scale import scaled
@@ -87,7 +87,7 @@ def _judge_history(site: Site, real: dict[Attempt, bool]) -> Iterator[str]:
 
 def _judge_verify(site: Site, real: dict[Attempt, bool]) -> Iterator[str]:
     view = site.stack.get(f"/topologies/{NAME}:verify")
-    ends = {vm.name: f"{vm.name}:{vm.mac}" for vm in site.design.vms}
+    ends = {vm.name: vm.end(site.origin) for vm in site.design.vms}
     ways = {(path["endpoint"], path["incoming"]) for path in view["outside"]}
     for attempt, works in real.items():
         if attempt.source == OUTSIDE:
@@ -125,6 +125,8 @@ def _judge_lists(site: Site) -> Iterator[str]:
             "DNS servers": (interfaces[vm.mac]["dns_servers"], re.findall(r"nameserver (\S+)", settings)),
             "search domains": (interfaces[vm.mac]["dns_search"], re.findall(r"search (\S+)", settings)),
         }
+        if site.origin is Origin.CLIENT:
+            del pairs["gateway"]  # A tunnel has none.
         for subject, (listed, real) in pairs.items():
             if listed != real:
                 yield f"the lists have {listed} as the {subject} of {vm.name}, which has {real}"

@@ -1,4 +1,4 @@
-"""One of the three hypervisors, with two real guests and a LAN that stands for the internet."""
+"""One of the four hypervisors, with two real guests or laptops, and a LAN that stands for the internet."""
 
 from tests.support.twins.design import (
     ECHO,
@@ -12,6 +12,7 @@ from tests.support.twins.design import (
     write_libvirt_network,
     write_open_file,
 )
+from tests.support.twins.laptops import Laptop
 from tests.support.vms.adoption import HOST, OUTSIDE, address_of, connect_to_lan, install_hooks
 from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, Nic
@@ -43,7 +44,7 @@ class Site:
         self.origin = origin
         self.file = host.directory / f"{NAME}.yaml"
         self.has_rules = False
-        self.guests: dict[str, Console] = {}
+        self.guests: dict[str, Console | Laptop] = {}
         install_hooks(host)
         connect_to_lan(host)
         host.run("sh", "-ec", _SERVE_OUTSIDE)
@@ -53,19 +54,26 @@ class Site:
             start_network(host, NAME, write_libvirt_network(design))
             self._boot()
             self.stack.cli("adopt", NAME, "--yes", "--output", str(self.file))
+        elif origin is Origin.CLIENT:
+            self._apply(write_open_file(design, origin))
+            self.stack.cli("vpn", "new-key", "--yes")
+            self.guests = {vm.name: Laptop(host, vm, number) for number, vm in enumerate(design.vms)}
         else:
             self._apply(write_open_file(design, origin))
             self._boot()
         self._wait_until_well()
-        self.taps = {vm.name: host.tap(vm.name, vm.mac) for vm in design.vms}
+        vms = () if origin is Origin.CLIENT else design.vms
+        self.taps = {vm.name: host.tap(vm.name, vm.mac) for vm in vms}
 
     def _boot(self) -> None:
         source = () if self.origin is Origin.DECLARED else ("network", NAME)
+        consoles = {}
         for vm in self.design.vms:
             self.host.define(vm.name, Nic(vm.mac, "dhcp", *source))
-            self.guests[vm.name] = self.host.start(vm.name)
+            consoles[vm.name] = self.host.start(vm.name)
+        self.guests |= consoles
         for vm in self.design.vms:
-            guest = self.guests[vm.name]
+            guest = consoles[vm.name]
             guest.wait_for(" is ready")
             until(lambda guest=guest, vm=vm: address_of(guest) == vm.address, f"{vm.name} has its lease")
             guest.run(_STOP_POLLING)
@@ -80,6 +88,8 @@ class Site:
             is_healthy = all(part["health"] in ("ok", "inactive") for part in parts)
             nics = [nic for vm in self.stack.get("/vms") for nic in vm["nics"]]
             statuses = [nic["status"] for nic in nics if nic["addresses"]]
+            if self.origin is Origin.CLIENT:
+                statuses = ["in-sync" for client in self.stack.get("/vpn-clients") if client["connected"]]
             return is_healthy and statuses == ["in-sync"] * len(self.design.vms) and self.stack.in_sync(NAME)
 
         until(is_well, f"the {self.origin} VMs are plugged and reply")

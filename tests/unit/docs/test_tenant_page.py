@@ -58,6 +58,7 @@ COMMANDS = {
     "GET /topologies/{name}:verify": "verify",
     "GET /topologies/{topology}/history": "history",
     "GET /macs": "macs",
+    "GET /vpn-clients": "vpn list",
     "GET /connections": "conns",
     "GET /meters": "meters",
     "GET /queues": "meters --queues",

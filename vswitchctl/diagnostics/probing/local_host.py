@@ -20,8 +20,9 @@ from vswitchctl.diagnostics.health.vm_history import is_running
 from vswitchctl.diagnostics.probing.watch import Watch
 from vswitchctl.diagnostics.tracing.entry import find_sender
 from vswitchctl.diagnostics.tracing.packet import RST, SYN
+from vswitchctl.drivers.netlink.wireguard.hub import is_recent, read_handshakes
 from vswitchctl.errors import UserError
-from vswitchctl.model.document.nodes import Uplink, Vm
+from vswitchctl.model.document.nodes import Uplink, Vm, VpnClient
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.state.resources import PortKey
 from vswitchctl.model.views.probe import PortReport, ProbePlan, ProbeSide, ProbeStep, Sighting
@@ -30,6 +31,7 @@ from vswitchctl.pipeline.punt import PacketOut
 from vswitchctl.pipeline.tables import CLASSIFY
 from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.queries.vpn import hub_name
 from vswitchctl.topology.resolved.endpoints import resolve_end
 lazy from vswitchctl import frames
 
@@ -65,6 +67,7 @@ class LocalProbes:
         return PortReport()
 
     def _begin_watch(self, plan: ProbePlan, far: ProbeSide, token: int) -> None:
+        self._require_connected(plan.topology, far.end)
         # The timer ends the watch if the host that has asked for it fails.
         timer = threading.Timer(limit_duration(plan), self._collect, (token,))
         timer.daemon = True
@@ -110,6 +113,14 @@ class LocalProbes:
         if not devices:
             raise UserError(f"the port of {side.end} has no device on host '{self._loop.host}'")
         return Watch(devices, side.address, token)
+
+    def _require_connected(self, topology: str, end: str) -> None:
+        resolved = resolve_end(self._read_names().topology(topology).topology, end)
+        node = resolved.node
+        if isinstance(node, VpnClient):
+            handshakes = read_handshakes(hub_name(topology, node.tenant))
+            if not is_recent(handshakes.get(node.key or "")):
+                raise UserError(f"VPN client {resolved.node_name} has had no recent handshake", "connect it")
 
     def _require_unpaused(self, node: Vm) -> None:
         if self._loop.domains is None:

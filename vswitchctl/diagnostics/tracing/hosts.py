@@ -35,6 +35,7 @@ from vswitchctl.model.views.trace import (
     SwitchCommand,
     SwitchCommands,
 )
+from vswitchctl.model.views.vpn import VpnClientView
 from vswitchctl.pipeline.cookies import owners_of
 from vswitchctl.pipeline.datapath_text import ports_by_bridge
 from vswitchctl.pipeline.trace_text import TraceStep
@@ -228,6 +229,9 @@ class Hosts:
         """Ask a DNS service on another host. Raise NotFound, UserError or Unreachable."""
         (reply,) = self._request_views(host, "/trace/lookup", LookupView, request.model_dump_json().encode())
         return reply
+
+    def vpn_clients(self, host: str, topology: str) -> list[VpnClientView]:
+        return self._request_views(host, "/vpn-clients", VpnClientView, query=(("topology", topology),))
 
     def declared_macs(self, host: str, topology: str, mac: str) -> list[MacView]:
         """Return the entries of one declared MAC address on another host, with its IP addresses."""

@@ -158,6 +158,11 @@ class Copy:
         is_free = _FREE in seen or _UNTRACKED in seen
         return Arrival(arrived.destination, is_taken=is_changed or not is_free)
 
+    def delivers(self, device: str, packet: Packet) -> bool:
+        """Check whether a packet passes all rules on its way to a socket of the host."""
+        self.watch(f"chain {_ARRIVED.name} {{ type filter hook input priority {_LAST}; drop; }};")
+        return _ARRIVED in self._send(device, packet)
+
     def _send(self, device: str, packet: Packet) -> dict[Chain, Packet | None]:
         """Return the chains of the copy's own table that a packet passes, each with what it sees."""
         if device not in self._taps:

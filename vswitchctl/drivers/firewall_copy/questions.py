@@ -166,6 +166,29 @@ def _sweep(copy: Copy, ways: Sequence[tuple[Entrance, Sequence[Address], Sequenc
 
 
 @dataclass(frozen=True)
+class Admits:
+    """Asks whether a client on the internet reaches a socket of the host."""
+
+    entrance: Entrance
+
+    @property
+    def version(self) -> int:
+        return self.entrance.address.version
+
+    def answer(self, parts: Sequence[Part], routing: Routing) -> bool:
+        return not parts or in_copy(parts, routing, _stand_ins(self.entrance.device), self._try)
+
+    def _try(self, copy: Copy) -> bool:
+        device, address, protocol, ports = self.entrance
+        client = PUBLIC_ADDRESSES[self.version]
+        arrives = copy.delivers(
+            device, Packet(PROTOCOLS[protocol], client, _CLIENT_PORTS[0], address, ports[0])
+        )
+        copy.require_certainty(needs_all_results=arrives, has_lost_packets=not arrives)
+        return arrives
+
+
+@dataclass(frozen=True)
 class LeadsBack:
     """Asks whether DNAT leads from one machine in a bridge to another. `host` is the bridge's address."""
 

@@ -6,10 +6,15 @@ name.
 """
 
 from collections.abc import Sequence
+from contextlib import closing
 from functools import partial
+
+from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 
 from vswitchctl.drivers.netlink import kernel, message
 from vswitchctl.drivers.netlink.addresses import set_addresses
+from vswitchctl.drivers.netlink.channel import Channel
+from vswitchctl.drivers.netlink.pyroute2_calls import decode_reply
 from vswitchctl.drivers.netlink.requests import Batch, Work, refused
 from vswitchctl.drivers.netns import run_in_namespace
 from vswitchctl.model.state.changes import Change
@@ -23,6 +28,20 @@ def must_recreate(observed: TunSpec, wanted: TunSpec) -> bool:
     from an existing TUN device.
     """
     return observed.name != wanted.name or (observed.user is not None and wanted.user is None)
+
+
+def has_program(namespace: str, device: str) -> bool | None:
+    """Check whether a program has a TUN device open, or return None if none ever had. Raises OSError.
+
+    The device has a carrier only while it is open (tun_set_iff and __tun_detach in drivers/net/tun.c).
+    """
+
+    def read_link() -> bytes:
+        with closing(Channel(0)) as channel:
+            return channel.ask(message.get_link(channel.index(device)))
+
+    link = decode_reply(ifinfmsg, run_in_namespace(namespace, read_link))
+    return bool(link.get_attr("IFLA_CARRIER")) if link.get_attr("IFLA_CARRIER_UP_COUNT") else None
 
 
 def configure_tuns(work: Work, changes: Sequence[Change]) -> None:

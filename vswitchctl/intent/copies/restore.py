@@ -25,6 +25,7 @@ from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.errors import UserError
 from vswitchctl.intent.copies.copied_topologies import CopiedTopologies
 from vswitchctl.intent.copies.restored_tokens import RestoredTokens, last_write
+from vswitchctl.intent.copies.restored_vpn_keys import NEEDED_TABLES, RestoredVpnKeys
 from vswitchctl.intent.joined_nics.assignments import delete_rows
 from vswitchctl.intent.joined_nics.notes import RESERVATION
 from vswitchctl.intent.joined_nics.reserved_nics import AddressedNic, Nics, plan_addresses
@@ -137,7 +138,7 @@ class Restore:
     def _plan(self) -> _Plan:
         # One transaction reads all of these, so the guard on the last write also covers the tokens.
         needed = (TOPOLOGY, HOST, MEMBER, WRITE_LOG, tables.TOKENS, tables.CLUSTER_RECORD)
-        current = read_rows(self._remote, self._schema, needed)
+        current = read_rows(self._remote, self._schema, (*needed, *NEEDED_TABLES))
         return _Plan(self._settings, self._backup, current, with_tokens=self._with_tokens)
 
 
@@ -161,6 +162,8 @@ class _Plan:
         adoption = plan_adoption(backup, former_names - {self._host}, self._host)
         self._tokens = RestoredTokens(backup, current, with_unknown=with_tokens)
         self.adopted_rows = {**adoption.applied_to(backup), tables.TOKENS: self._tokens.rows}
+        vpn_keys = RestoredVpnKeys(self.adopted_rows, current)
+        self.adopted_rows[tables.NAMESPACE.name] = vpn_keys.rows
         self._topologies = _names(backup, TOPOLOGY)
         self._nics = Nics(backup)
         self._addresses = plan_addresses(self._nics, Nics(current), self._topologies)
@@ -170,6 +173,7 @@ class _Plan:
             *self._host_warnings(former_names),
             *self._address_warnings(),
             *self._topology_warnings(),
+            *vpn_keys.warnings,
         )
         self.result = Restored(
             host=self._host,

@@ -13,15 +13,18 @@ from vswitchctl.intent.topologies.tables import Table
 
 
 @cache
-def keys_without_column(table: Table) -> dict[str, Any]:
-    """Return the fields of a table's pydantic model that have no database column.
+def keys_without_column(table: Table, variant: type[BaseModel] | None = None) -> dict[str, Any]:
+    """Return the fields of a table's pydantic model, or of one of its variants, that have no database column.
 
     The result can be passed to `model_dump(include=...)`. It maps a field to True if the whole field lacks a
     column, and otherwise to the fields of its nested model that lack one.
     """
-    stored_elsewhere = {*table.constant, *table.in_parent, *(held.attribute for held in table.holds)}
+    stored_elsewhere = {*table.in_parent, *(held.attribute for held in table.holds)}
+    if variant is None:
+        stored_elsewhere.update(table.constant)
     keys: dict[str, Any] = {}
-    fields = table.model.model_fields if table.model else {}
+    entity_model = variant or table.model
+    fields = entity_model.model_fields if entity_model else {}
     for name, field in fields.items():
         codec = table.columns.get(name)
         if codec is None and name not in stored_elsewhere:
@@ -37,7 +40,8 @@ def keys_without_column(table: Table) -> dict[str, Any]:
 
 def encode_extra_keys(table: Table, entity: BaseModel) -> str:
     """Encode as JSON the settings of a topology object that have no dedicated database column."""
-    keys = keys_without_column(table)
+    variant = type(entity) if type(entity) in table.variants.values() else None
+    keys = keys_without_column(table, variant)
     if not keys:
         return ""
     values = entity.model_dump(mode="json", include=keys, exclude_defaults=True)

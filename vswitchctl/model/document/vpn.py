@@ -11,6 +11,9 @@ from vswitchctl.model.document.declaration import key
 from vswitchctl.model.document.invalid_value import InvalidValue
 from vswitchctl.model.document.value_types import ClosedModel, Name, UdpPort
 
+DEVICE: Final = "eth0"
+"""The name of a client's only interface."""
+
 DEFAULT_PORT: Final = 51820
 """WireGuard has no registered port, but its examples and firewall guides use this one."""
 

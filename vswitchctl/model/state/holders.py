@@ -12,8 +12,8 @@ from vswitchctl.model.state.owner import Owner
 class Holder(NamedTuple):
     """A topology object that holds a number, with the facts that tell it from a successor of the same name.
 
-    An interface has a `network`, and the NIC of a VM also has a `domain`. For a router, `subnets` pairs each
-    inside subnet with its network, which is written as 'TENANT/NETWORK'.
+    An interface has a `network`, and `domain` names its VM, or has the key of its VPN client. For a
+    router, `subnets` pairs each inside subnet with its network, which is written as 'TENANT/NETWORK'.
     """
 
     owner: Owner

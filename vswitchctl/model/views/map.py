@@ -20,8 +20,8 @@ class MapNode(View):
     topology: str
     name: str
     kind: str = Field(
-        description="The kind of the node: bridge, linux-bridge, namespace, vm, tun, host-port, uplink, "
-        "overlay or lan."
+        description="The kind of the node: bridge, linux-bridge, namespace, vm, tun, host-port, wireguard, "
+        "uplink, overlay or lan."
     )
     host: str = Field(
         "",

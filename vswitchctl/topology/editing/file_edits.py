@@ -10,7 +10,6 @@ from vswitchctl.topology.editing.matching import as_list, find_origins
 from vswitchctl.topology.editing.splicing import splice
 from vswitchctl.topology.formats.networkx_io import plain
 from vswitchctl.topology.loading.marked_data import MAX_DEPTH, Path, Place, mark, path_text
-from vswitchctl.topology.short_forms.host_port_acl import ACL as HOST_PORT_ACL
 
 
 def edit_text(text: str, edits: Iterable[FileEdit], standalone: Collection[str] = ()) -> str:
@@ -57,16 +56,13 @@ def _check_path(edit: FileEdit, data: dict[str, Any], standalone: Collection[str
 
 
 def _with_implied_acl(edit: FileEdit, data: dict[str, Any], original: dict[str, Any]) -> dict[str, Any]:
-    """Write out the ACL that a host port implies if the edit concerns it, so that it can be changed."""
-    if edit.path[:2] != ("acls", HOST_PORT_ACL):
-        return data
-    written_acls = data.get("acls") or {}
-    if HOST_PORT_ACL in written_acls:
-        return data
-    implied_rules = plain(meaning_of(original)).get("acls", {}).get(HOST_PORT_ACL)
-    if not implied_rules:
-        return data
-    return {**data, "acls": {**written_acls, HOST_PORT_ACL: implied_rules}}
+    """Write out the ACL that a host port or a VPN client implies if the edit concerns it."""
+    match edit.path:
+        case ("acls", str(name), *_) if name not in (data.get("acls") or {}):
+            implied_rules = plain(meaning_of(original)).get("acls", {}).get(name)
+            if implied_rules and name not in (original.get("acls") or {}):
+                return {**data, "acls": {**(data.get("acls") or {}), name: implied_rules}}
+    return data
 
 
 def _without_implied_tenant(edit: FileEdit, data: dict[str, Any]) -> FileEdit:

@@ -14,6 +14,7 @@ from vswitchctl.topology.short_forms.name_lists import expand_name_lists
 from vswitchctl.topology.short_forms.single_tenant import imply_tenant
 from vswitchctl.topology.short_forms.size import check_size
 from vswitchctl.topology.short_forms.through_host import expand_through_host
+from vswitchctl.topology.short_forms.vpn_clients import expand_vpn_clients, link_vpn_clients
 
 __all__ = ["Expansion", "expand"]
 
@@ -29,9 +30,12 @@ def expand(data: MarkedDict, *, partial: bool = False) -> Expansion:
     imply_tenant(expansion, partial=partial)
     imply_host_port_acl(expansion, partial=partial)
     expand_automatic_subnets(expansion)
+    expand_vpn_clients(expansion, partial=partial)
     keys = take_bridge_keys(expansion)
     host_bridges = expand_host_bridges(expansion, keys)
     expand_bridge_keys(expansion, keys, host_bridges.resolve_in_part if partial else host_bridges.resolve)
+    if not partial:
+        link_vpn_clients(expansion, host_bridges)
     expand_through_host(expansion, host_bridges)
     check_size(expansion)
     return expansion

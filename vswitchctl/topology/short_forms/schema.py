@@ -3,12 +3,15 @@
 The schema is generated from the model, which does not include the shorthand syntax.
 """
 
+from copy import deepcopy
 from typing import Any, Final
 
 from vswitchctl.model.document import patterns
 from vswitchctl.model.document.nodes import NODE_KINDS
+from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.short_forms.host_bridges import MAX_PREFIX_LENGTH, SPANNING_KINDS
 from vswitchctl.topology.short_forms.name_lists import ALL
+from vswitchctl.topology.short_forms.vpn_clients import INTERFACE_KEYS
 
 _NULL: Final = {"type": "null"}
 
@@ -63,6 +66,8 @@ def add_short_forms(schema: dict[str, Any], name: dict[str, Any]) -> None:
     _make_tenant_optional(definitions)
     _add_router_keys(definitions, name)
     _add_node_keys(definitions, name, name_list)
+    interface_keys = only_keys(definitions["Interface"]["properties"], INTERFACE_KEYS)
+    definitions["VpnClient"]["properties"] |= deepcopy(interface_keys)
 
 
 def _allow_names_as_sections(

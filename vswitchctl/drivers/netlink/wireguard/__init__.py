@@ -1,1 +1,1 @@
-"""Configure the WireGuard device that carries the encrypted tunnels."""
+"""Configure the WireGuard devices of the encrypted tunnels and of the VPN hubs."""

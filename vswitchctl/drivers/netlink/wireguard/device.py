@@ -98,7 +98,7 @@ def _correct_device(spec: DeviceSpec) -> bool:
     link = read_device()
     if link is None or not is_owned(link):
         raise ApplyError(f"another program has deleted or replaced device '{WIREGUARD_DEVICE}'")
-    has_changed = _correct_filter(link.index, _tunnel_filter(spec.address, spec.udp_ports))
+    has_changed = correct_filter(link.index, _tunnel_filter(spec.address, spec.udp_ports))
     has_changed |= call_socket(
         WireGuard, lambda wg: correct_settings(wg, spec.private_key, spec.public_key, spec.peers)
     )
@@ -139,7 +139,8 @@ def _tunnel_filter(address: str, udp_ports: Collection[int]) -> bytes:
     )
 
 
-def _correct_filter(index: int, program: bytes) -> bool:
+def correct_filter(index: int, program: bytes) -> bool:
+    """Give a device of the caller's namespace an ingress filter, and return whether it had another."""
     with closing(Channel(0)) as channel:
         if ingress_filter.has_program(channel, index, program):
             return False

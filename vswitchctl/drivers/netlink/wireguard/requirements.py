@@ -16,8 +16,11 @@ def check_wireguard_is_available() -> None:
     """Raise Conflict if the kernel lacks WireGuard, or if another program uses its device name or port."""
     link = read_device()
     if link is None:
-        _check_module()
-        _check_port()
+        if not has_module():
+            raise Conflict(
+                "the kernel does not support WireGuard", "install a kernel that has the module 'wireguard'"
+            )
+        check_port(WIREGUARD_PORT)
     elif not is_owned(link):
         raise Conflict(
             f"another program has created a device with the name '{WIREGUARD_DEVICE}'",
@@ -39,24 +42,24 @@ def check_loopback_is_private() -> None:
                 )
 
 
-def _check_module() -> None:
+def has_module() -> bool:
     """Look up WireGuard's netlink family, which loads the module (see net/netlink/genetlink.c)."""
     fields = {"cmd": CTRL_CMD_GETFAMILY, "version": 1}
     with closing(Channel(0, NETLINK_GENERIC)) as channel:
         try:
             channel.ask(encode_request(ctrlmsg, GENL_ID_CTRL, fields, {"CTRL_ATTR_FAMILY_NAME": "wireguard"}))
-        except OSError as error:
-            raise Conflict(
-                "the kernel does not support WireGuard", "install a kernel that has the module 'wireguard'"
-            ) from error
+        except OSError:
+            return False
+    return True
 
 
-def _check_port() -> None:
+def check_port(port: int) -> None:
+    """Raise Conflict if a UDP port of the host is in use."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            probe.bind(("", WIREGUARD_PORT))
+            probe.bind(("", port))
         except OSError as error:
             raise Conflict(
-                f"WireGuard cannot use UDP port {WIREGUARD_PORT}: {error.strerror}",
-                f"stop the program that this command shows: ss -ulpn sport = {WIREGUARD_PORT}",
+                f"WireGuard cannot use UDP port {port}: {error.strerror}",
+                f"stop the program that this command shows: ss -ulpn sport = {port}",
             ) from error

@@ -1,4 +1,4 @@
-"""Read and write the keys and peers of the WireGuard device (include/uapi/linux/wireguard.h of Linux)."""
+"""Read and write the keys and peers of a WireGuard device (include/uapi/linux/wireguard.h of Linux)."""
 
 import logging
 from collections.abc import Collection
@@ -21,13 +21,15 @@ class Peer(NamedTuple):
 
 
 @dataclass
-class _Settings:
+class Settings:
     """The settings that the kernel reports. The dictionaries are indexed by the public key of a peer."""
 
     public_key: str = ""
     port: int = 0
     endpoints: dict[str, tuple[str, int]] = field(default_factory=dict)
     allowed_ips: dict[str, list[str]] = field(default_factory=dict)
+    handshakes: dict[str, int] = field(default_factory=dict)
+    """The time of the last handshake in seconds since 1970, or 0 if there was none."""
 
 
 def correct_settings(
@@ -37,7 +39,7 @@ def correct_settings(
 
     Correct peers are left alone, so that they keep their sessions.
     """
-    current = _read_settings(wireguard)
+    current = read_settings(wireguard, WIREGUARD_DEVICE)
     has_changed = (current.public_key, current.port) != (public_key, WIREGUARD_PORT)
     if has_changed:
         wireguard.set(WIREGUARD_DEVICE, private_key=private_key, listen_port=WIREGUARD_PORT)
@@ -59,16 +61,19 @@ def correct_settings(
     return has_changed
 
 
-def _read_settings(wireguard: WireGuard) -> _Settings:
+def read_settings(wireguard: WireGuard, device: str) -> Settings:
     """Read the device's settings. The kernel may spread even one peer over several replies."""
-    settings = _Settings()
-    for reply in wireguard.info(WIREGUARD_DEVICE):
+    settings = Settings()
+    for reply in wireguard.info(device):
         settings.public_key = reply.get_attr("WGDEVICE_A_PUBLIC_KEY", b"").decode() or settings.public_key
         settings.port = reply.get_attr("WGDEVICE_A_LISTEN_PORT", settings.port)
         for peer in reply.get_attr("WGDEVICE_A_PEERS") or ():
             key = peer.get_attr("WGPEER_A_PUBLIC_KEY").decode()
             subnets = peer.get_attr("WGPEER_A_ALLOWEDIPS") or ()
             settings.allowed_ips.setdefault(key, []).extend(subnet["addr"] for subnet in subnets)
+            handshake = peer.get_attr("WGPEER_A_LAST_HANDSHAKE_TIME")
+            if handshake:
+                settings.handshakes[key] = handshake["tv_sec"]
             endpoint = peer.get_attr("WGPEER_A_ENDPOINT")
             if endpoint:
                 settings.endpoints[key] = endpoint["addr"], endpoint["port"]

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from vswitchctl.drivers.netlink.wireguard.settings import Peer
-from vswitchctl.features.tunnels.encryption.keys import KEY_PATTERN
+from vswitchctl.model.document.vpn import KEY_PATTERN
 from vswitchctl.reconcile.host_setting import Problem
 from vswitchctl.topology.queries.encryption import EncryptedMesh, inner_address
 

@@ -16,6 +16,7 @@ export const KIND_TITLES: Record<string, string> = {
   lan: "LAN",
   tun: "TUN device",
   "host-port": "host port",
+  wireguard: "VPN client",
   "linux-bridge": "Linux bridge",
   acl: "ACL",
   portgroup: "Port group",
@@ -73,7 +74,7 @@ export function nodeIdOf(subject: { topology: string; entity: string }): string 
 }
 
 export function isEndpoint(node: MapNode): boolean {
-  return ["vm", "namespace", "tun", "host-port"].includes(node.kind);
+  return ["vm", "namespace", "tun", "host-port", "wireguard"].includes(node.kind);
 }
 
 export const nodes = computed(() => (networkMap.data.value?.nodes ?? []).toSorted(byName));

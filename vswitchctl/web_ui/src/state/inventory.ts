@@ -27,6 +27,7 @@ export const natRules = new Resource((options) => api.GET("/nat", options));
 export const interfaces = new Resource((options) => api.GET("/interfaces", options));
 export const vms = new Resource((options) => api.GET("/vms", options));
 export const adoptable = new Resource((options) => unlessTenant(() => api.GET("/vms:adoptable", options)));
+export const vpnClients = new Resource((options) => unlessTenant(() => api.GET("/vpn-clients", options)));
 export const migrations = new Resource((options) => api.GET("/migrations", options));
 export const acls = new Resource((options) => api.GET("/acls:summary", options));
 export const groups = new Resource((options) => api.GET("/groups", options));

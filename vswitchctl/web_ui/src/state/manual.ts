@@ -68,6 +68,7 @@ const PAGES = {
     "vm-interface": TROUBLESHOOTING,
     "vm-name": "how-to/connect-a-vm",
     mirror: "how-to/capture-packets",
+    vpn: "how-to/connect-a-laptop",
     "forward-target": "how-to/set-up-nat",
   },
 } as const satisfies { views: Record<string, Page>; problems: Record<Schemas["HealthView"]["kind"], Page> };

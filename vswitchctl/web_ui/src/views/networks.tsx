@@ -1,15 +1,24 @@
 /** The lists and the detail views of networks, addresses, port groups and QoS profiles. */
 
 import { Trash2 } from "lucide-preact";
+import { AddVpnClientButton, RemoveVpnClientButton } from "../actions/vpn";
 import type { Schemas } from "../api/client";
 import { ObjectLink, objectLinks, Table, type Column, type Fact } from "../components";
 import { StarterButton } from "../editor";
-import { byName, formatNumber } from "../format";
+import { byName, formatNumber, formatTime } from "../format";
 import { AddButton, buttonColumn, EntryButtons, FormButton } from "../forms";
 import { healthOf } from "../objects/health";
 import { idOf, nodes, ratesOfInterfaces } from "../objects/nodes";
 import { withoutTransits } from "../objects/transits";
-import { addresses, documents, networks, portGroups, qosProfiles, subnets } from "../state/inventory";
+import {
+  addresses,
+  documents,
+  networks,
+  portGroups,
+  qosProfiles,
+  subnets,
+  vpnClients,
+} from "../state/inventory";
 import { AuditNotice } from "./acls";
 import {
   hostColumn,
@@ -196,6 +205,21 @@ const QOS_COLUMNS: Column<Schemas["QosView"]>[] = [
   sourceColumn,
 ];
 
+const VPN_COLUMNS: Column<Schemas["VpnClientView"]>[] = [
+  nameColumn("node"),
+  networkColumn,
+  {
+    title: "Addresses",
+    value: (row) => [...row.addresses, ...row.subnets].join(", "),
+    width: 2,
+    wraps: true,
+  },
+  { title: "State", value: (row) => (row.connected ? "connected" : row.key ? "not connected" : "no key") },
+  { title: "Last handshake", value: (row) => row.last_handshake && formatTime(row.last_handshake) },
+  topologyColumn,
+  buttonColumn((row) => <RemoveVpnClientButton {...row} />, 1.2),
+];
+
 const TABS = {
   Networks: () => (
     <Table
@@ -243,6 +267,16 @@ const TABS = {
       fill
     />
   ),
+  VPN: () => (
+    <Table
+      label="VPN clients"
+      rows={vpnClients.data.value}
+      columns={VPN_COLUMNS}
+      rowKey={idOf}
+      empty="No topology has a VPN client."
+      fill
+    />
+  ),
 };
 
 const ACTIONS = {
@@ -253,6 +287,7 @@ const ACTIONS = {
     </>
   ),
   "Port groups": <AddButton noun="port group" class="primary" form={(forms) => forms.addPortGroup()} />,
+  VPN: <AddVpnClientButton />,
 };
 
 export const NetworksView = () => <TabbedView title="Networks" tabs={TABS} actions={ACTIONS} />;
