@@ -159,16 +159,18 @@ class _PortFlowBuilder:
         metered = first_slot is not None
         queued = limits.queue > 0
         queue = {"queue": limits.queue} if queued else {}
+        counted = self._counted and second_slot is None  # Only what has passed the last limit is counted.
         if metered or queued or limits.limits_groups:
             yield self._build_flow(
-                _limit_template(QOS_FROM, next_table, metered, queued, self._counted), first_slot, **queue
+                _limit_template(QOS_FROM, next_table, metered, queued, counted), first_slot, **queue
             )
         if limits.dscp is not None:
             for ethertype in (ETH_TYPE_IPV4, ETH_TYPE_IPV6):
-                template = _dscp_template(ethertype, next_table, metered, queued, self._counted)
+                template = _dscp_template(ethertype, next_table, metered, queued, counted)
                 yield self._build_flow(template, first_slot, dscp=limits.dscp, **queue)
         if second_slot is not None:
-            yield self._build_flow(_limit_template(QOS_FROM_PACKETS, after_limits, metered=True), second_slot)
+            template = _limit_template(QOS_FROM_PACKETS, after_limits, metered=True, counted=self._counted)
+            yield self._build_flow(template, second_slot)
 
     def inbound_flows(self) -> Iterator[Flow]:
         """Yield the flows that limit the port's inbound traffic."""
@@ -243,7 +245,7 @@ class Qos(BuiltFromParts):
             if port.limits is not None:
                 yield from _port_meters(port.limits)
         counted = (port for port in switch.ports if outside_counts.counted_versions(switch, port))
-        yield from filter(None, set(map(outside_counts.counting_meter, counted)))
+        yield from {meter for port in counted for meter in outside_counts.counting_meters(port).values()}
         yield from packet_in_shares.share_meters(switch)
 
 

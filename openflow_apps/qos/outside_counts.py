@@ -63,26 +63,30 @@ def counted_versions(switch: Switch, port: SwitchPort) -> Iterable[int]:
     return inside.versions.get(port.interface.network, ()) if inside and port.interface else ()
 
 
-def counting_meter(port: SwitchPort) -> Meter | None:
-    """Return the meter that counts in place of the inbound flows, if the port has an inbound limit.
+def counting_meters(port: SwitchPort) -> dict[str, Meter]:
+    """Return the meter that counts in place of the flows, for each direction in which the port has a limit.
 
     Open vSwitch credits a packet to every flow of its path, even if a limit drops it. A meter counts in the
     datapath, and so only what reaches it (dp_netdev_run_meter in lib/dpif-netdev.c).
     """
-    if port.limits and port.limits.limits_to:
-        holder = port.limits.nic or port.limits
-        return Meter(counter_id(holder.number), _NO_LIMIT, holder.owner)
-    return None
+    limits = port.limits
+    if limits is None:
+        return {}
+    holder = limits.nic or limits
+    is_limited = {"in": limits.limits_to, "out": bool(limits.rate_from or limits.packets_from)}
+    return {
+        direction: Meter(counter_id(holder.number, direction), _NO_LIMIT, holder.owner)
+        for direction in is_limited
+        if is_limited[direction]
+    }
 
 
 def counting_flows(port: SwitchPort, versions: Iterable[int]) -> Iterator[Flow]:
-    meter = counting_meter(port)
+    counters = counting_meters(port)
     for version in versions:
-        ip: Match = {ETH_TYPE: FAMILIES[version]}
-        sent = Template(OUTSIDE_FROM, OUTSIDE, {IN_PORT: port.ofport, **ip})
-        yield sent(cookie(port.owner, OUTSIDE_RULES["out", version]))
-        received: Match = {OUT_PORT: port.ofport, **ip}
-        if meter:
-            yield Template(OUTSIDE_TO, METERED, received, meter=meter.id)(cookie(port.owner))
-        else:
-            yield Template(OUTSIDE_TO, OUTSIDE, received)(cookie(port.owner, OUTSIDE_RULES["in", version]))
+        for direction, table, port_field in (("out", OUTSIDE_FROM, IN_PORT), ("in", OUTSIDE_TO, OUT_PORT)):
+            match: Match = {port_field: port.ofport, ETH_TYPE: FAMILIES[version]}
+            if direction in counters:
+                yield Template(table, METERED, match, meter=counters[direction].id)(cookie(port.owner))
+            else:
+                yield Template(table, OUTSIDE, match)(cookie(port.owner, OUTSIDE_RULES[direction, version]))

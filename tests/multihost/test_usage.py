@@ -63,7 +63,7 @@ nodes:
     tenant: isp
     bridge: br-hv2
     interfaces: {eth0: {network: wan-blue, ip: 203.0.113.1/24}}
-qos: {slow: {max_rate: {in: 20mbit}}}
+qos: {slow: {max_rate: {in: 20mbit, out: 5mbit}}}
 acls: {open: [{direction: in, action: allow}]}
 """
 SERVERS = {"store": "10.1.0.9", "far-red": "198.51.100.1", "stock": "10.2.0.9", "far-blue": "203.0.113.1"}
@@ -93,14 +93,18 @@ class Site:
 
     @contextmanager
     def talking(self, client, server):
-        """Take what the client's NIC counts meanwhile as outside traffic, if the server is outside."""
+        """Take what the client's NIC counts meanwhile as outside traffic, if the server is outside.
+
+        A limit drops a part of what `shop` sends, so the server's NIC says how much of that has left.
+        """
         received_before, sent_before = self.read(client)
+        arrived_before, _ = self.read(server)
         yield
         if server.startswith("far-"):
             received, sent = self.read(client)
-            self.outside.update(
-                {(client, "in"): received - received_before, (client, "out"): sent - sent_before}
-            )
+            arrived, _ = self.read(server)
+            left = arrived - arrived_before if client == "shop" else sent - sent_before
+            self.outside.update({(client, "in"): received - received_before, (client, "out"): left})
 
     def transfer(self, client, *servers):
         for server in servers:
@@ -198,7 +202,7 @@ def test_each_byte_is_counted_once(datapath, tmp_path):
         stack.enter_context(lab.running("--libvirt"))
         stack.callback(lab.end_guests)
         assert {host["datapath"] for host in lab.api("hv1", "/hosts")} == {datapath}
-        stack.enter_context(running_prometheus(lab, HYPERVISORS, tmp_path))
+        rename_targets = stack.enter_context(running_prometheus(lab, HYPERVISORS, tmp_path))
         for name in SERVERS:
             server = lab.process("hv2", "ip", "netns", "exec", name, sys.executable, amounts.__file__)
             stack.enter_context(server)
@@ -211,7 +215,7 @@ def test_each_byte_is_counted_once(datapath, tmp_path):
         events = [site.migrate, site.migrate_during_outside_download, site.restart_vm, site.edit_rules]
         events += [site.restart_daemons, site.restart_switch]
         site.random.shuffle(events)
-        for event in (*events, site.remove_blue):
+        for event in (*events, rename_targets, site.remove_blue):
             print(event.__name__)
             site.wait_for_paths()
             site.transfer("db", "far-red", "store")
@@ -229,7 +233,9 @@ def test_each_byte_is_counted_once(datapath, tmp_path):
         print(*(f"{key}: {error:+.3%} of {expected[key]}" for key, error in errors().items()), sep="\n")
         assert errors() == pytest.approx(dict.fromkeys(expected, 0), abs=TOLERANCE)
         sent = site.own["stock", "out"] + site.own["far-blue", "out"]
-        dropped = query("vswitchctl_limit_dropped_bytes_total", "node", "direction")["shop", "in"]
+        drops = query("vswitchctl_limit_dropped_bytes_total", "node", "direction")
+        assert drops["shop", "out"] > 2 * TOLERANCE * site.own["shop", "out"]
+        dropped = drops["shop", "in"]
         assert 0 < dropped <= sent - site.own["shop", "in"] + TOLERANCE * sent, (
             "a busy switch also loses frames"
         )

@@ -193,3 +193,40 @@ def test_the_drops_of_an_inbound_limit_count_for_their_own_side(site, tmp_path, 
     site.apply(tmp_path / "used.yaml")
     before += send("192.0.2.1", 20, 0.02)
     assert settled(site, "in") == pytest.approx(before, rel=0.01)
+
+
+@pytest.mark.both_datapaths
+@pytest.mark.parametrize(
+    "limit", ["{max_rate: {out: 1mbit}}", "{max_rate: 100mbit, max_pps: {out: 100pps}, dscp: 10}"]
+)
+def test_what_an_outbound_limit_drops_is_not_outside_traffic(site, tmp_path, limit):
+    def arrived():
+        return int(run("ip", "netns", "exec", "used-lan", "cat", "/sys/class/net/eth0/statistics/rx_bytes"))
+
+    (tmp_path / "used.yaml").write_text(TOPOLOGY.replace("{max_pps: {out: 100pps}}", limit))
+    site.apply(tmp_path / "used.yaml")
+    reach_outside("192.0.2.1")
+    counted_before, arrived_before = settled(site, "out"), arrived()
+    subprocess.run(ping("-c1000", "-i0.002", "-l20", "-W1", "-s1000", "192.0.2.1"), check=False)
+    counted = settled(site, "out") - counted_before
+    assert Scrape(site)("vswitchctl_limit_dropped_bytes_total", node="slow", direction="out") > counted / 10
+    assert counted == pytest.approx(arrived() - arrived_before, rel=0.01)
+
+
+def test_the_clients_of_a_tun_node_are_inside(site, tmp_path):
+    tun = """  vpn:
+    kind: tun
+    tenant: red
+    bridge: br-used
+    ip: 10.8.0.1/24
+    interfaces: {eth0: {network: web, ip: 10.1.0.20/24, allowed: [{ip: 10.8.0.0/24}]}}
+qos:"""
+    (tmp_path / "used.yaml").write_text(TOPOLOGY.replace("\nqos:", f"\n{tun}"))
+    site.apply(tmp_path / "used.yaml")
+    reach_outside("192.0.2.1")
+    run("ip", "-n", "slow", "route", "add", "10.8.0.0/24", "via", "10.1.0.20")
+    before = {direction: settled(site, direction) for direction in ("in", "out")}
+    for address in ("10.8.0.1", "192.0.2.1"):
+        run(*ping("-c50", "-i0.02", "-s1000", address))
+    for direction, earlier in before.items():
+        assert settled(site, direction) - earlier == 50 * 1042

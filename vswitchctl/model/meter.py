@@ -32,7 +32,7 @@ Each tenant has one packet-in meter. The tenant's lowest VLAN tag selects the bl
 """
 
 COUNTERS = OURS[COUNTER_SLOT::SLOTS][4096:]
-"""No VLAN tag selects these IDs. Their meters drop nothing, and count what a port gets from the outside."""
+"""No VLAN tag selects these IDs. Their meters drop nothing, and count a port's traffic with the outside."""
 
 NUMBERS = range(len(OURS) // SLOTS)
 """Meter IDs are allocated in blocks of eight. This range holds the valid block numbers.
@@ -57,9 +57,19 @@ def meter_id(number: int, slot: int) -> int:
     return OURS.start + number * SLOTS + slot
 
 
-def counter_id(number: int) -> int:
-    """Return the ID of the counter for a block. Like the blocks, the counters are used from both ends."""
-    return COUNTERS[number if number < len(NUMBERS) // 2 else number - len(NUMBERS)]
+def block_of(identifier: int) -> int:
+    return (identifier - OURS.start) // SLOTS
+
+
+def counter_id(number: int, direction: str) -> int:
+    """Return the ID of a block's counter for the direction 'in' or 'out'.
+
+    Like the blocks, the inbound counters are used from both ends. The outbound ones begin in the middle.
+    """
+    position = number if number < len(NUMBERS) // 2 else number - len(NUMBERS)
+    if direction == "out":
+        position += len(COUNTERS) // 2
+    return COUNTERS[position % len(COUNTERS)]
 
 
 def is_ours(identifier: int) -> bool:

@@ -1,6 +1,7 @@
 """A real Prometheus that scrapes the hosts of a lab, with the recording rules of the package."""
 
 import json
+import signal
 import subprocess
 import threading
 import time
@@ -57,6 +58,7 @@ def _relay(lab):
 
 @contextmanager
 def running_prometheus(lab, hosts, directory):
+    """Yield a function that renames the scrape targets."""
     with ExitStack() as stack:
         relay = stack.enter_context(_relay(lab))
         threading.Thread(target=relay.serve_forever).start()
@@ -76,4 +78,12 @@ def running_prometheus(lab, hosts, directory):
         stack.enter_context(process)
         stack.callback(process.terminate)
         wait_for_scrapes(hosts)
-        yield
+
+        def rename_targets():
+            file.write_text(file.read_text().replace('"instance": "', '"instance": "renamed-'))
+            process.send_signal(signal.SIGHUP)
+            until(
+                lambda: len(query('up{instance=~"renamed-.*"} == 1', "instance")) == len(hosts), "new names"
+            )
+
+        yield rename_targets

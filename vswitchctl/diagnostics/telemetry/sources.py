@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 from vswitchctl.diagnostics.flows.names import HostNames
 from vswitchctl.model.document.vlan_interfaces import carrier_of
 from vswitchctl.model.entity_id import split_entity
-from vswitchctl.model.meter import COUNTERS, INBOUND_SLOTS, SLOTS, limits_packet_ins
+from vswitchctl.model.meter import COUNTERS, INBOUND_SLOTS, SLOTS, block_of, counter_id, limits_packet_ins
 from vswitchctl.model.state.counters import CounterKey
 from vswitchctl.pipeline.cookies import OUTSIDE_RULES, cookie
 from vswitchctl.reconcile.passes import Pass
@@ -49,9 +49,14 @@ def find_sources(done: Pass) -> dict[CounterKey, Source]:
                 sources[port.name] = Source("port", "", *identity)
             for (direction, _), rule in OUTSIDE_RULES.items():
                 sources[port.bridge, cookie(spec.owner, rule)] = Source("outside", direction, *identity)
-    for (bridge, meter), owner in done.desired.meter_owners.items():
+    owners = done.desired.meter_owners
+    limits = {key: owner for key, owner in owners.items() if key[1] not in COUNTERS}
+    for (bridge, meter), owner in limits.items():
         if owner.topology in done.intent and not limits_packet_ins(meter):
             identity = identify(owner.topology, split_entity(owner.entity).name)
             direction = "in" if meter % SLOTS in INBOUND_SLOTS else "out"
-            sources[bridge, meter] = Source("outside" if meter in COUNTERS else "limit", direction, *identity)
+            sources[bridge, meter] = Source("limit", direction, *identity)
+            counter = bridge, counter_id(block_of(meter), direction)
+            if owners.get(counter) == owner:
+                sources[counter] = Source("outside", direction, *identity)
     return sources
