@@ -46,6 +46,8 @@ def test_a_packet_that_another_host_drops_is_logged_here(lab: Lab) -> None:
         finally:
             following.terminate()
     assert hosts("acls", "--log") == hosts("events", "--kind", "acl", "--since", "1h") == {"hv2"}
+    assert {line["host"] for line in lab.api("hv1", "/acls/log")} == {"hv2"}
+    assert lab.api("hv1", "/acls/log?after=0") == []
     assert hosts("events") == {"hv1", "hv2"}
 
     lab.run("hv1", "vswitchctl", "acl", "add", "closed", "--from", "one", "--icmp")

@@ -17,6 +17,8 @@ from vswitchctl.drivers.dnsmasq.dns_resolvers import host_resolvers
 SERVICE = "10.1.0.254"
 FIRST, SECOND = RESOLVERS = ("127.0.0.11", "127.0.0.12")
 CODES = {"servfail": 2, "nxdomain": 3, "notimp": 4, "refused": 5}
+ROOT = {"behaviours": "good-good"}
+"""What the resolvers do with a query for the root zone."""
 TOPOLOGY = f"""
 name: failover
 networks:
@@ -29,7 +31,8 @@ nodes:
 
 def reply_of(resolver: str, query: bytes) -> bytes | None:
     """Reply as the queried name demands: 'slow-good.example' makes the first resolver slow."""
-    behaviour = query[13 : 13 + query[12]].decode().split("-")[RESOLVERS.index(resolver)]
+    behaviours = query[13 : 13 + query[12]].decode() or ROOT["behaviours"]
+    behaviour = behaviours.split("-")[RESOLVERS.index(resolver)]
     if behaviour == "silent":
         return None
     time.sleep(3 if behaviour == "slow" else 0)
@@ -114,3 +117,20 @@ def test_resolv_conf_is_read_as_the_c_library_reads_it(tmp_path) -> None:
     assert host_resolvers(file) == ["127.0.0.1"]
     file.write_text("#nameserver 192.0.2.9\nnameserver dns.example\nnameserver\tfe80::1%eth0 # router\r\n")
     assert host_resolvers(file) == ["fe80::1%eth0"]
+
+
+@pytest.mark.parametrize("failure", ["silent", "servfail"])
+def test_status_reports_resolvers_that_answer_nothing(network, shared, monkeypatch, failure) -> None:
+    def is_reported():
+        return "its resolvers do not answer" in shared.call("status").stdout
+
+    both = f"{failure}-{failure}"
+    assert resolve("good-good") == FIRST
+    assert resolve("servfail-servfail") == CODES["servfail"]
+    assert not is_reported(), "one broken name is not the resolvers' fault"
+    assert resolve(f"good-good-{failure}") == FIRST
+    monkeypatch.setitem(ROOT, "behaviours", both)
+    assert resolve(both) == CODES["servfail"]
+    until(is_reported, "status reports the resolvers")
+    monkeypatch.undo()
+    until(lambda: not is_reported(), "the report ends without a further lookup")

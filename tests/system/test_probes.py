@@ -50,8 +50,8 @@ def assert_verdict(result, outcome, guest, *words):
 @VERSIONS
 def test_a_listener_a_closed_port_and_an_echo(site, version):
     told = site.cli("trace", "web", "db", "--tcp", "80", "--ip", str(version), "--send")
-    assert "a service listens on port 80 of db" in told and "cannot see the source's own firewall" in told
-    assert "its own choice of address and route, which 'ip route get" in told
+    assert "a service listens on port 80 of db" in told and "has not used the source's own resolver" in told
+    assert "firewall, address or routes, of which 'ip route get" in told
     told = site.cli("trace", "web", "db", "--tcp", "81", "--ip", str(version), "--send", code=2)
     assert "refuses port 81" in told and "ss -ltn" in told
     assert_verdict(probed(site, "web", "db", version=version), "answered", "", "db:eth0 answers the echo")
@@ -113,6 +113,7 @@ def test_the_routes_of_either_guest(site, guest, peer, way, outcome, words):
     with rerouted(guest, peer, way):
         result = probed(site, "web", "db", 80, version=6 if ":" in peer else 4)
         assert_verdict(result, outcome, f"{guest}:eth0", words, f"in {guest}, run:")
+        assert result["sentence"].startswith("the source web:eth0" if guest == "web" else "db:eth0")
 
 
 def test_a_guest_that_asks_for_an_absent_neighbour_is_not_blamed_only_for_its_gateway(site):

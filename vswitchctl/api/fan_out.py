@@ -177,7 +177,8 @@ class Elsewhere[V: View]:
         self._view = view
         self._replies: Mapping[str, Future[Reply]] = {}
         self._host_list_error: VswitchctlError | None = None
-        if issubclass(view, OnHost) and not is_of_one(request):
+        has_position = "after" in request.query_params  # Each host numbers the lines of its log by itself.
+        if issubclass(view, OnHost) and not is_of_one(request) and not has_position:
             peer_request = replace(question_of(request, "limit", "cursor"), headers={MERGED_HEADER: "true"})
             try:
                 self._replies = self._peers.ask_all(peer_request)

@@ -19,7 +19,7 @@ The timeout is short because each waiting request occupies a thread, even after 
 
 After = Annotated[
     int,
-    Query(ge=0, description="Return only the log lines whose sequence number is greater than this number."),
+    Query(ge=0, description="Return only the lines of one host whose sequence number is greater than this."),
 ]
 Wait = Annotated[
     float,
@@ -68,9 +68,9 @@ def learned_addresses(
 async def acl_log(
     host: HostDep, tenant: TenantDep, waiting: WaitingDep, after: After = 0, wait: Wait = 0.0
 ) -> tuple[AclLogLine, ...]:
-    """List the packets that matched ACL rules with logging enabled, oldest first.
+    """List the packets that matched ACL rules with logging enabled, sorted by host and sequence number.
 
-    To follow the log, repeat the request with `after` set to the number of the last line.
+    To follow one host's log, begin with `after=0`, and then set `after` to the number of the last line.
     """
     return await in_thread(waiting, lambda: (tenant or host.acl_log).lines(after, wait))
 

@@ -163,7 +163,7 @@ def print_as_data[Entry: (EventView, AclLogLine)](
     entries: Iterable[tuple[str, Entry]], *, is_stream: bool
 ) -> None:
     """Print the entries with their hosts as one document, or as a stream that has a record for each."""
-    records = ({"host": host, **dict(entry)} for host, entry in entries)
+    records = ({**dict(entry), "host": host} for host, entry in entries)
     if is_stream:
         for record in records:
             print_record(record)

@@ -176,5 +176,7 @@ def _add_health(result: ProbeResult, attempt: Attempt, faults: ProbeFaults) -> P
         return result
     # Silence outlasts the check that the first trace has started or joined, so `recent` gives its result.
     finding = faults.describe(plan.topology, side, recent=not near.answer)
-    outcome = "unknown" if finding and result.outcome == "answered" else result.outcome
-    return result.model_copy(update={"outcome": outcome, "sentence": result.sentence + finding})
+    if finding and result.outcome == "answered":  # The finding is about the source.
+        sentence = f"{finding.removeprefix('; ')}; {result.sentence}"
+        return result.model_copy(update={"outcome": "unknown", "sentence": sentence})
+    return result.model_copy(update={"sentence": result.sentence + finding})

@@ -94,20 +94,24 @@ def _judge_success(attempt: Attempt, answer: Sighting, guest: ProbeSide | None) 
     plan, near, far = attempt
     source = plan.near
     name = guest.end if guest else answer.source
-    limit = f"the probe began at the port of {source.end}, and so cannot see the source's own firewall"
-    limit += f", or its own choice of address and route, which '{_route_of(source)}' shows there"
+    limit = f"the probe began at the port of {source.end}, and so has not used the source's own resolver,"
+    limit += f" firewall, address or routes, of which '{_route_of(source)}' shows the last two there"
     if plan.ports is None:
         return _result("answered", f"{name} answers the echo request; {limit}")
     told = f"a service listens on port {plan.far_port if guest else plan.ports[1]} of {name}"
     reset = near.first("reset")
     if reset is None:
-        fault = _judge_questions(source, near, f"{told}, but {source.end}")
+        if fault := _judge_questions(source, near, f"the source {source.end}", f"; {told}"):
+            return fault
         causes = "it is slow, its firewall drops that, or its address, its route or the checksum is wrong"
-        remark = f"the source did not react to the SYN-ACK, so {causes}{_suspect_gateway(source, near)}"
-        outcome: Outcome = "unknown" if near.open_questions else "answered"
-        return fault or _result(outcome, f"{told}; {limit}; {remark}", source, _RULES)
+        remark = f"the source did not react to the SYN-ACK, so {causes}"
+        commands = f"{_route_of(source)}; {_RULES}"
+        if near.open_questions:
+            suspicion = _suspect_gateway(source, near, f"the source {source.end}")
+            return _result("unknown", f"{suspicion}; {remark}; {told}; {limit}", source, commands)
+        return _result("answered", f"{told}; {limit}; {remark}", source, commands)
     if source.next_mac not in ("", reset.destination_mac) and not far.first("reset"):
-        return _misrouted(source, reset, f"{told}, but {source.end} sends its own packets")
+        return _misrouted(source, reset, f"the source {source.end} sends its own packets", f"; {told}")
     return _result("answered", f"{told}; {limit}")
 
 
@@ -165,24 +169,25 @@ def name_closed_host_port(result: ProbeResult, attempt: Attempt, topology: Topol
     return result.model_copy(update={"sentence": f"{told}; otherwise, {result.sentence}"})
 
 
-def _judge_questions(side: ProbeSide, report: PortReport, subject: str) -> ProbeResult | None:
+def _judge_questions(side: ProbeSide, report: PortReport, subject: str, rest: str = "") -> ProbeResult | None:
     """Judge the ARP or neighbour discovery of a guest that has not replied. Healthy guests ask too."""
     asked = [] if report.gap else report.open_questions
     if side.next_hop in asked:
         told = f"{subject} asks in vain for the MAC address of {side.next_hop}"
-        return _result("unanswered", f"{told}: its owner does not reply, or the network loses the request")
+        causes = "its owner does not reply, or the network loses the request"
+        return _result("unanswered", f"{told}: {causes}{rest}")
     if side.peer not in asked:
         return None
     told = f"{subject} asks for the MAC address of {side.peer} instead of its gateway {side.next_hop}"
     causes = "its mask is too wide, or its route lacks that"
-    return _result("wrong-mask", f"{told}: {causes}", side, _route_of(side))
+    return _result("wrong-mask", f"{told}: {causes}{rest}", side, _route_of(side))
 
 
-def _suspect_gateway(side: ProbeSide, report: PortReport) -> str:
+def _suspect_gateway(side: ProbeSide, report: PortReport, subject: str = "; it also") -> str:
     """Return a clause on unanswered ARP, which does not show whether the probe has caused it."""
     if not report.open_questions:
         return ""
-    told = f"; it also asks in vain for the MAC address of {', '.join(report.open_questions[:3])}"
+    told = f"{subject} asks in vain for the MAC address of {', '.join(report.open_questions[:3])}"
     return f"{told}, either as a wrong gateway instead of {side.next_hop}, or for other traffic"
 
 
@@ -209,10 +214,11 @@ def judge_size(small: ProbeResult, large: Attempt) -> ProbeResult:
     return _result("too-large", f"{told}: {causes}", guest, "ip link")
 
 
-def _misrouted(side: ProbeSide, frame: Sighting, subject: str) -> ProbeResult:
+def _misrouted(side: ProbeSide, frame: Sighting, subject: str, rest: str = "") -> ProbeResult:
     told = f"{subject} to MAC address {frame.destination_mac} instead of {side.next_mac} ({side.next_hop})"
     command = f"{_route_of(side)}; ip neighbour"
-    return _result("misrouted", f"{told}: it has a wrong gateway, mask or neighbour entry", side, command)
+    causes = "it has a wrong gateway, mask or neighbour entry"
+    return _result("misrouted", f"{told}: {causes}{rest}", side, command)
 
 
 def _diverged(simulated: str, observed: str) -> ProbeResult:

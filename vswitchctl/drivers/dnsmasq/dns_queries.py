@@ -97,6 +97,10 @@ def is_truncated(reply: bytes) -> bool:
     return bool(_flags(reply) & _TRUNCATED)
 
 
+def is_server_failure(reply: bytes) -> bool:
+    return _flags(reply) & _CODE == SERVFAIL
+
+
 def is_failure(reply: bytes) -> bool:
     """Check whether a DNS reply shows that the server failed to resolve the query.
 

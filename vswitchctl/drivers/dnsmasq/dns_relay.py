@@ -12,7 +12,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
@@ -39,6 +39,7 @@ from vswitchctl.drivers.dnsmasq.dns_transport import (
 from vswitchctl.drivers.dnsmasq.instance import RESOLVERS, Instance
 from vswitchctl.drivers.dnsmasq.private_names import PrivateNames, is_on_this_host, upstream_resolvers
 from vswitchctl.drivers.dnsmasq.reply_cache import ReplyCache
+from vswitchctl.drivers.dnsmasq.resolver_watch import ResolverWatch
 from vswitchctl.drivers.netns import NETNS_DIR, enter
 from vswitchctl.drivers.socket_buffers import set_buffer
 lazy from vswitchctl.drivers.dnsmasq.name_learner import NameLearner
@@ -88,6 +89,7 @@ class Relay(asyncio.DatagramProtocol):
         self._resolvers_file = directory / RESOLVERS
         self._udp = _Servers(Resolvers(ask_by_udp), Resolvers(ask_by_udp))
         self._tcp = _Servers(Resolvers(ask_by_tcp), Resolvers(ask_by_tcp))
+        self._watch = ResolverWatch(self._instance, self._ask_for_watch)
         self._namespace = NETNS_DIR / directory.name
         self._identity = _read_namespace_id(self._namespace)
         self._sockets = sockets
@@ -125,6 +127,7 @@ class Relay(asyncio.DatagramProtocol):
             self._server.close()
         for query in self._queries:
             query.cancel()
+        self._watch.stop()
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
         """Handle a UDP query from dnsmasq: answer it in a background task."""
@@ -157,11 +160,21 @@ class Relay(asyncio.DatagramProtocol):
             self._instance.report_refused_queries()
             return error_reply(request, REFUSED)
         if reply is None:
-            reply = await self._resolve(request, configured, servers) or server_failure(request)
+            reply = await self._resolve(request, configured, servers)
+            self._watch.note(reply)
+            reply = reply or server_failure(request)
             if uses_cache:
                 self._cache.add(request, reply)
         await self._learn(asked, reply, cost)
         return self._protect_own_names(reply)
+
+    async def _ask_for_watch(self, query: bytes) -> bytes | None:
+        configured: list[str] = []
+        with suppress(OSError):  # The service may be about to be removed.
+            configured = self._resolvers_file.read_text().split()
+        return (
+            await self._resolve(query, configured, self._udp) if configured else error_reply(query, REFUSED)
+        )
 
     def _protect_own_names(self, reply: bytes) -> bytes:
         """Keep a reply out of all caches if a public alias in it leads to one of the network's own names.

@@ -91,6 +91,9 @@ NAME_PROBLEM = "name-problem"
 REFUSED_QUERIES = "refused-queries"
 """The DNS relay writes this file while the network exceeds its rate limit."""
 
+SILENT_RESOLVERS = "silent-resolvers"
+"""The DNS relay keeps writing this file while no resolver answers."""
+
 DEVICE: Final = "eth0"
 """The name of the network interface on which dnsmasq listens inside its namespace.
 
@@ -263,9 +266,22 @@ class Instance:
 
     def has_refused_queries(self, seconds: float) -> bool:
         """Check whether the network has exceeded its rate limit within this time."""
+        return self._is_recent(REFUSED_QUERIES, seconds)
+
+    def has_silent_resolvers(self, seconds: float) -> bool:
+        return self._is_recent(SILENT_RESOLVERS, seconds)
+
+    def _is_recent(self, name: str, seconds: float) -> bool:
         with suppress(FileNotFoundError):
-            return 0 <= time.time() - (self.directory / REFUSED_QUERIES).stat().st_mtime < seconds
+            return 0 <= time.time() - (self.directory / name).stat().st_mtime < seconds
         return False
+
+    def report_resolvers(self, *, are_silent: bool) -> None:
+        with suppress(OSError):
+            if are_silent:
+                self._write(SILENT_RESOLVERS, "")
+            else:
+                (self.directory / SILENT_RESOLVERS).unlink()
 
     def report_refused_queries(self) -> None:
         """Leave a mark for the daemon's health check, unless the directory is gone or full."""

@@ -42,6 +42,9 @@ REPLY_TIMEOUT: Final = 1.5 * PROBE_TIMEOUT
 REFUSALS_REMEMBERED: Final = 60.0
 """A service counts as degraded for this many seconds after it has refused a query for its rate limit."""
 
+SILENCE_REMEMBERED: Final = 60.0
+"""The relay repeats its report of silent resolvers within this many seconds, unless it has ended."""
+
 IPV6_START_TIMEOUT: Final = scaled(4.0)
 """The seconds to wait for a new IPv6 address to become usable.
 
@@ -125,6 +128,18 @@ def _judge_replying_service(view: partial[Fault], ports: Sequence[PortKey], netw
             ),
             remedy=(
                 "Find the sender with 'vswitchctl capture', or let the endpoints use a resolver of their own."
+            ),
+        )
+    if any(Instance(DIRECTORY / port.name).has_silent_resolvers(SILENCE_REMEMBERED) for port in ports):
+        return view(
+            severity=Health.DEGRADED,
+            reason=(
+                f"the DNS service of network {network} on host {host} cannot look up outside names, because "
+                "its resolvers do not answer"
+            ),
+            remedy=(
+                f"Check the network's 'dhcp.resolvers', or else /etc/resolv.conf on host {host}, and that "
+                "this host reaches them. Without a way out, write 'resolvers: []'."
             ),
         )
     return view(severity=Health.OK)

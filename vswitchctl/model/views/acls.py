@@ -116,7 +116,7 @@ class LearnedAddressView(OnHost):
     seconds: int = Field(description="The time for which the answer stays valid for new connections.")
 
 
-class AclLogLine(View):
+class AclLogLine(OnHost):
     """A log entry for a packet that matched an ACL rule with logging enabled."""
 
     owner = "interfaces/{interface}"
