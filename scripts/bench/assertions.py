@@ -3,7 +3,8 @@
 The topology has 20 networks that further VMs can join, NAT, and 200 ACL rules. All assertions hold, so the
 check cannot stop early. The results are medians of the processor time. The last line is one JSON object.
 
-It also measures `validate --failures` on a chain, a ring and a fat tree of 500 bridges.
+It also measures `validate --failures` on a chain, a ring and a fat tree of 500 bridges, `compare` on the
+1,000 VMs, and the assertion that isolates 200 tenants.
 """
 
 import argparse
@@ -23,6 +24,7 @@ from typing import Any
 import networkx as nx
 import yaml
 
+from tests.support.samples.hosting import ISOLATED, hosting
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import ChangeRequest, DocumentRequest, NodeRequest, PolicyRequest
 from vswitchctl.intent.topologies.prepared import Basis, absent
@@ -146,9 +148,31 @@ def failure_figures(directory: str, rounds: int) -> dict[str, float]:
     return figures
 
 
+def review_ratios(directory: str, vms: int, rounds: int) -> dict[str, float]:
+    """Return the times of two commands as multiples of a plain `validate`, with which they take turns."""
+    changed = topology(vms)
+    changed["acls"]["n0"][0]["ports"] = 2222
+    del changed["nodes"][f"vm{vms - 1}"]
+    changed["routers"]["edge"]["floating"].popitem()
+    documents = topology(vms), changed, hosting(200), hosting(200) | {"expect": ISOLATED}
+    old, new, tenants, isolated = files = [Path(directory, f"{number}.yaml") for number in range(4)]
+    for file, document in zip(files, documents, strict=True):
+        file.write_text(yaml.safe_dump(json.loads(json.dumps(document)), sort_keys=False))
+    compared = [command_seconds("compare", old, new) / validate_seconds(new) for _ in range(rounds)]
+    asserted = [validate_seconds(isolated) / validate_seconds(tenants) for _ in range(rounds)]
+    return {
+        "compare_vs_validate": round(statistics.median(compared), 2),
+        "isolation_vs_without": round(statistics.median(asserted), 2),
+    }
+
+
 def validate_seconds(file: Path, *options: str) -> float:
+    return command_seconds("validate", file, *options)
+
+
+def command_seconds(*arguments: str | Path) -> float:
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    command = [str(Path(sys.executable).with_name("vswitchctl")), "validate", str(file), *options]
+    command = [Path(sys.executable).with_name("vswitchctl"), *arguments]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
@@ -196,7 +220,8 @@ def main() -> None:
                     write_seconds(file, write, arguments.rounds), 3
                 )
         figures |= failure_figures(directory, arguments.rounds)
-    ratios = {
+        ratios = review_ratios(directory, arguments.vms, arguments.rounds)
+    ratios |= {
         "validate_vs_without": round(
             figures["validate_with_seconds"] / figures["validate_without_seconds"], 2
         )

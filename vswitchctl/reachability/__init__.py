@@ -63,6 +63,8 @@ assertion.
 that a VM could get. Only TCP, UDP and ping pass NAT. Beside IPv4, a unique local address counts towards
 `outside` only where NAT or a route leads there. An outside address is assumed to belong to no exit host.
 
+`tenants.py` defines what `to: other_tenants` and `except_public` select.
+
 Why only writes are checked
 ---------------------------
 Neither joined VMs nor other topologies can change the result. The former are among the stand-ins, and the

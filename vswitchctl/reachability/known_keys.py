@@ -11,7 +11,7 @@ _NODE_KEYS: Final = "host tenant movable"
 KNOWN_KEYS: Final = {
     "ACL rule": "position direction action protocol ports icmp_type stateful log from to",
     "QoS profile": "max_rate burst min_rate max_pps mechanism dscp",
-    "assertion": "protocol ports from to except",
+    "assertion": "protocol ports from to except except_public",
     "bridge": "host datapath",
     "floating IP": "to",
     "group": "members addresses",

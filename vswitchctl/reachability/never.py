@@ -4,7 +4,7 @@ A *station* is anything that sends or receives packets, a *party* is a group of 
 and a *way* is a set of packets that take the same path.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import chain
 
@@ -35,6 +35,7 @@ from vswitchctl.reachability.passages import Passage, passages
 from vswitchctl.reachability.ranges import Ranges
 from vswitchctl.reachability.services import DHCP_REPLIES, Packet, choose_service
 from vswitchctl.reachability.stations import Station
+from vswitchctl.reachability.tenants import Tenants
 from vswitchctl.reachability.ways import Way
 from vswitchctl.topology.queries.dns_names import forbids_outside_dns, network_resolvers
 from vswitchctl.topology.queries.forwarding_endpoints import find_controller, find_forwarder
@@ -48,6 +49,8 @@ _NO_COMMON_VERSION = Outcome(
 def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
     senders = list(_select(site, assertion.senders, "out"))
     receivers = list(_select(site, assertion.receivers, "in"))
+    if assertion.receivers.other_tenants:
+        return _check_isolation(site, assertion, senders, receivers, wanted)
     if not senders or not receivers:
         empty_key = "from" if not senders else "to"
         return selects_nothing(empty_key)
@@ -61,9 +64,22 @@ def check_never(site: Site, assertion: Assertion, wanted: Ranges) -> Outcome:
         broken = next(_violations(site, sender, receiver, wanted), None)
         if broken:
             return broken
-    for station in chain(sending_stations, receiving_stations):
-        if station.bypasses:
-            return bypassed(station)
+    return _holding(site, assertion, senders, receivers)
+
+
+def _check_isolation(
+    site: Site, assertion: Assertion, senders: list[Party], receivers: list[Party], wanted: Ranges
+) -> Outcome:
+    """Check an assertion with `to: other_tenants`. It also holds while there is no other tenant yet."""
+    tenants = Tenants(site, except_public=assertion.except_public)
+    senders = tenants.select_members(senders)
+    receivers = tenants.select_members(receivers)
+    if not senders and assertion.senders != Selector():
+        return selects_nothing("from")
+    for sender, receiver in tenants.list_pairs(senders, receivers, wanted):
+        broken = next(_violations(site, sender, receiver, wanted, tenants.narrow), None)
+        if broken:
+            return broken._replace(summary=f"{tenants.describe(sender, receiver)}: {broken.summary}")
     return _holding(site, assertion, senders, receivers)
 
 
@@ -71,6 +87,10 @@ def _holding(
     site: Site, assertion: Assertion, senders: Sequence[Party], receivers: Sequence[Party]
 ) -> Outcome:
     """Return the outcome if no switch passes the traffic, and name what else might."""
+    for party in chain(senders, receivers):
+        for station in party.members:
+            if station.bypasses:
+                return bypassed(station)
     sources = {party.port.network for party in senders}
     targets = {party.port.network for party in receivers}
     assumptions = []
@@ -125,6 +145,8 @@ def _suspects(
 def _select(site: Site, selector: Selector, direction: str) -> Iterator[Party]:
     """Yield the parties that a selector names, as senders for 'out' and as receivers for 'in'."""
     labels, addresses = site.resolve(selector)
+    if selector.other_tenants:  # Which of these networks belong to others depends on the sender.
+        labels, addresses = [("network", name) for name in site.topology.networks], Ranges()
     stations = [station for label in labels for station in site.labelled(label)]
     # An uplink that receives as a member of a network, and not as `outside`, stands only for its LAN.
     lans: dict[Station, None] = {}
@@ -157,10 +179,12 @@ def _users_of(site: Site, addresses: Ranges, direction: str) -> Iterator[Station
             yield station
 
 
-def _violations(site: Site, sender: Party, receiver: Party, wanted: Ranges) -> Iterator[Outcome]:
+def _violations(
+    site: Site, sender: Party, receiver: Party, wanted: Ranges, narrow: Callable[[Way], Way] = lambda way: way
+) -> Iterator[Outcome]:
     site.work.spend()
     for whole in site.ways.between(sender.terminal, receiver.terminal):
-        for way in _selected_parts(whole, sender, receiver, wanted):
+        for way in _selected_parts(narrow(whole), sender, receiver, wanted):
             # If the receiver's rules distinguish the addresses of a NAT pool, each needs a check of its own.
             is_told_apart = way.seen is not None and len(receiver.inbound.split(Remote(way.seen))) > 1
             parts = way.by_pool_address(site.work, samples=True) if is_told_apart else (way,)

@@ -21,7 +21,7 @@ SINCE: Final = "0.9.0"
 class Selector(ClosedModel):
     """The senders or the receivers of an assertion.
 
-    Set one key. You can also write a plain subnet, 'outside' or 'any'.
+    Set one key. You can also write a plain subnet, 'outside', 'other_tenants' or 'any'.
     """
 
     cidr: Cidr | None = key(
@@ -52,10 +52,15 @@ class Selector(ClosedModel):
         since=SINCE,
         description="If true, the systems that the topology does not declare are selected. Default: false.",
     )
+    other_tenants: StrictBool = key(
+        False,
+        since="0.15.0",
+        description="If true, `to` of `never` selects every tenant but the sender's. Default: false.",
+    )
 
     @model_validator(mode="after")
     def _require_single_key(self) -> Self:
-        key_count = len(self.named) + int(self.outside)
+        key_count = len(self.named) + int(self.outside) + int(self.other_tenants)
         if key_count > 1:
             raise ValueError(
                 f"write only one of the keys {', '.join(type(self).model_fields)}, and add a separate "
@@ -75,6 +80,8 @@ class Selector(ClosedModel):
             return self.cidr
         for kind, name in self.named.items():  # A selector has at most one key.
             return f"{kind} {name}"
+        if self.other_tenants:
+            return "other tenants"
         return "outside" if self.outside else "any"
 
 
@@ -87,11 +94,11 @@ def _expand_selector(value: Any) -> Any:
     if not isinstance(value, str):
         return expand_peer(value)
     word = value.strip().lower()
-    if word == "outside":
-        return {"outside": True}
+    if word in ("outside", "other_tenants"):
+        return {word: True}
     if word != "any" and re.fullmatch("[a-z][a-z0-9_.-]*", word):
         raise InvalidValue(
-            "a plain value must be 'outside', 'any' or a subnet",
+            "a plain value must be 'outside', 'other_tenants', 'any' or a subnet",
             "to select an object by its name, write "
             f"{{network: {value}}}, {{group: {value}}} or {{tenant: {value}}}",
         )
@@ -140,6 +147,11 @@ class AssertionBase(Service):
     description: str = key(
         "", since=SINCE, description="A free-text comment, which does not affect the network."
     )
+    except_public: StrictBool = key(
+        False,
+        since="0.15.0",
+        description="If true, `to: other_tenants` leaves out traffic to public addresses. Default: false.",
+    )
 
     @property
     def senders(self) -> Selector:
@@ -164,13 +176,16 @@ class AssertionBase(Service):
     def text(self) -> str:
         """Return words such as 'from outside to network db, except tcp 22'."""
         services = [] if self.protocol == "any" else [self.service_text]
-        exceptions = (f"except {service.service_text}" for service in self.exceptions)
+        exceptions = [f"except {service.service_text}" for service in self.exceptions]
+        if self.except_public:
+            exceptions.append("except through public addresses")
         return ", ".join((self.ends_text, *services, *exceptions))
 
 
 def _selector_key(role: str) -> tuple[Any, Any]:
+    words = patterns.any_case("any", "outside", "other_tenants")
     schema = {
-        "anyOf": [patterns.any_case("any", "outside"), patterns.CIDR, {"$ref": "#/$defs/Selector"}],
+        "anyOf": [words, patterns.CIDR, {"$ref": "#/$defs/Selector"}],
         "examples": ["outside", "10.1.0.0/24", {"network": "web"}, {"tenant": "red"}],
     }
     description = f"The {role}: a peer as in an ACL rule, {{tenant: NAME}} or 'outside'."
