@@ -1,15 +1,16 @@
-"""Compare two versions of a topology without a site, by planning the new one on an empty database."""
+"""Compare two versions of a topology without a site, by planning the new one on top of the old one.
+
+The features' `PlanHooks` are left out, because importing their drivers takes longer than the comparison.
+"""
 
 from dataclasses import replace
 
 from vswitchctl.changes.change_findings import as_warning
 from vswitchctl.changes.declared.view import with_declared_plan
-from vswitchctl.changes.feature_hooks import PlanHooks
 from vswitchctl.changes.prepare import prepare
 from vswitchctl.changes.requests import DocumentRequest
 from vswitchctl.compiler.flow_limits import LAYOUT_LIMITS, limit_errors, max_entity_flows
 from vswitchctl.errors import InvalidTopology, UserError
-from vswitchctl.feature import load_hooks
 from vswitchctl.intent.topologies.prepared import Basis, Prepared, absent
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.views.comparison import ComparisonView
@@ -36,8 +37,6 @@ def compare_topologies(old: Document | None, new: Document) -> ComparisonView:
     plan = with_declared_plan(empty, before, after)
     assert plan.declared is not None and plan.impact is not None  # noqa: S101 - The call has set both.
     warnings = [*map(as_warning, new.warnings), *prepared.warnings, *plan.warning_details]
-    for hooks in load_hooks(PlanHooks).values():
-        warnings += hooks.change_warnings(after.topology, before)
     return ComparisonView(
         topology=name,
         declared=plan.declared.model_copy(update={"unmatched_vms": ()}),  # No VM is known here.

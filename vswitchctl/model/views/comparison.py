@@ -11,7 +11,7 @@ from vswitchctl.model.views.warnings import WithWarnings
 KNOWN_TO_A_SITE: Final = (
     "the VMs that have joined, and the nodes that were added with a command",
     "automatic addresses that earlier versions have left in place",
-    "the connections that the change cuts, and the harms that need --accept",
+    "the connections that the change cuts, the harms that need --accept, and further warnings",
     "conflicts with other topologies, the hosts' devices and libvirt's networks",
 )
 
