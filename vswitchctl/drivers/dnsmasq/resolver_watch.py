@@ -1,7 +1,7 @@
 """Tell the daemon's health check when none of a network's resolvers answers.
 
 One failed lookup may be the fault of its name, so the watch then asks for the root zone, which every resolver
-with a way to the internet knows. It sends nothing while lookups work, or while nobody looks anything up.
+with a way to the internet knows. It sends nothing while lookups work, or while no endpoint asks.
 """
 
 import asyncio
