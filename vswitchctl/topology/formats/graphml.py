@@ -197,8 +197,8 @@ class _Reader(XmlReader):
                         attributes.put(key, value, attributes.place)
         return True
 
-    def _defaults_of(self, element: str) -> dict[str, str | int]:
-        defaults: dict[str, str | int] = {}
+    def _defaults_of(self, element: str) -> dict[str, str | float]:
+        defaults: dict[str, str | float] = {}
         for (applies_to, identifier), text in self.defaults.items():
             if identifier in self.keys and applies_to in (element, "all"):
                 defaults.setdefault(self.keys[identifier], self._value(identifier, text))

@@ -115,7 +115,7 @@ def is_nested(element: Mapping[str, Any], key: str) -> bool:
 def spread_attributes(section: str, keys: Mapping[str, Any]) -> dict[str, Any]:
     """Return the keys of a node or a link as the attributes of a graph. Ambiguous ones stay nested."""
     spread = dict(keys)
-    nested = {}
+    nested: dict[str, Any] = {}
     for key, value in spread.pop(ATTRIBUTES, {}).items():
         is_plain = is_own(section, key) and key not in STATE and value not in (None, "")
         (spread if is_plain else nested)[key] = value
