@@ -93,6 +93,10 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "acl add db --from web1 --tcp 22 --action deny": "Block a connection.",
         "acl set site web web.yaml": "Replace the ACL web.",
     },
+    "vpn": {
+        "vpn add alice --qr": "Connect a phone.",
+        "vpn add office --subnet 192.168.7.0/24": "Connect an office.",
+    },
     "link": {
         "link down leaf1 spine1": "Rehearse the failure of a link.",
         "link up leaf1 spine1": "End the rehearsal.",

@@ -41,6 +41,7 @@ GROUPS: Final = {
     "group": ("group", "list"),
     "node": ("node", "list"),
     "link": ("link", "list"),
+    "vpn": ("vpn", "list"),
     "host": ("host", "list"),
     "vm": ("vm", "list"),
     "token": ("token", "list"),

@@ -67,11 +67,13 @@ def _check_firewall(host: str, entity: str, port: int) -> Iterator[WarningView]:
     try:
         if ask(Admits(Entrance(min(way.devices), address, "udp", range(port, port + 1)))):
             return
+        code = "firewall-drops"
         message = f"the firewall of host {host} drops the packets of VPN clients to UDP port {port}"
     except Unknown as error:
+        code = "firewall-unknown"
         message = f"the firewall of host {host} may drop the packets to UDP port {port}: {error.message}"
     yield WarningView(
-        code="vpn-port-closed",
+        code=code,
         entity=entity,
         message=message,
         remedy=udp_port_remedy(port, address.version).describe(f"Run on host {host}"),

@@ -145,6 +145,8 @@ class VpnService:
             )
         elif not self._keys.path(after.name, tenant).exists():
             self._keys.create(after.name, tenant)
+        else:
+            self._keys.read(after.name, tenant)  # This refuses an unusable file.
 
     def replace_hub_key(self, stored: Stored, tenant: str) -> HubKeyView:
         topology = stored.topology

@@ -69,6 +69,11 @@ async function addClient(form: FormData, task: Task): Promise<void> {
   await new Promise((confirm) => {
     task.content.value = (
       <>
+        {plan.warning_details.map(({ code, message, remedy }) => (
+          <Notice tone={code === "vpn-port" ? "info" : "warn"}>
+            {asSentence(message)} {remedy && asSentence(remedy)}
+          </Notice>
+        ))}
         <PlanSummary plan={plan as Schemas["PlanView"]} />
         <button class="primary" onClick={confirm}>
           Add the client
