@@ -3,7 +3,7 @@
 Import this module only when sending packets, because os-ken is slow to import.
 """
 
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv6Address
 from socket import AF_INET, AF_INET6, inet_ntop
 from typing import Any, NamedTuple
 
@@ -83,6 +83,12 @@ def neighbour_advertisement(sender: Station, *, router: bool) -> bytes:
     flags = _OVERRIDE_FLAG | (_ROUTER_FLAG if router else 0)
     body = icmpv6.nd_neighbor(flags, _format_ip(sender.ip), icmpv6.nd_option_tla(hw_src=sender.mac.hex(":")))
     return _discovery_frame(sender, _ALL_NODES, icmpv6.ND_NEIGHBOR_ADVERT, body)
+
+
+def router_solicitation(sender: Station) -> bytes:
+    """Return a solicitation to all routers (RFC 4861 section 4.1)."""
+    body = icmpv6.nd_router_solicit(option=icmpv6.nd_option_sla(hw_src=sender.mac.hex(":")))
+    return _discovery_frame(sender, IPv6Address("ff02::2").packed, icmpv6.ND_ROUTER_SOLICIT, body)
 
 
 def last_router_advertisement(sender: Station) -> bytes:

@@ -10,7 +10,13 @@ from typing import NamedTuple, cast
 
 from openflow_apps.acl.unfiltered import ETHERNET, LINK_LOCAL
 from vswitchctl.model.flow import Entry
-from vswitchctl.model.switch import LINK_LOCAL_OF_MAC, LINK_LOCAL_OF_NETWORK, OF_DNS_NAME, AclRule
+from vswitchctl.model.switch import (
+    IPV6_OF_NETWORK,
+    LINK_LOCAL_OF_MAC,
+    LINK_LOCAL_OF_NETWORK,
+    OF_DNS_NAME,
+    AclRule,
+)
 from vswitchctl.pipeline import fields as f
 from vswitchctl.pipeline.actions import Action, conjunction, load
 from vswitchctl.pipeline.cookies import cookie
@@ -316,6 +322,8 @@ def _group_peers(rule: AclRule, family: int, fields: dict[int, Field]) -> list[_
     for (kind, mask), values in addresses_by_mask.items():
         if kind == LINK_LOCAL_OF_NETWORK:
             groups += [_Terms({**link_local, NETWORK: tag}) for tag in values]
+        elif kind == IPV6_OF_NETWORK:
+            groups += [_Terms({NETWORK: tag}) for tag in values]
         elif kind == OF_DNS_NAME:
             groups += [_Terms({DNS_NAME: number}) for number in values]
         elif kind == LINK_LOCAL_OF_MAC:

@@ -53,8 +53,17 @@ from vswitchctl.pipeline.fields import (
     UDP_SRC,
     Field,
 )
-from vswitchctl.pipeline.registers import NETWORK, SCRATCH, Bits
-from vswitchctl.pipeline.tables import ARP_ND, BPDUS, NEXT, PORT_SECURITY, REFUSED_MACS, SOURCE_ADDRESS, Table
+from vswitchctl.pipeline.registers import NETWORK, OUT_PORT, SCRATCH, Bits
+from vswitchctl.pipeline.tables import (
+    ARP_ND,
+    BPDUS,
+    NEXT,
+    OUTPUT,
+    PORT_SECURITY,
+    REFUSED_MACS,
+    SOURCE_ADDRESS,
+    Table,
+)
 from vswitchctl.runtime.memo import function_cache
 
 # The UDP ports of DHCP servers and clients (RFC 2131 section 4.1).
@@ -119,6 +128,11 @@ _NA: Match = {**_ICMPV6, ICMPV6_TYPE: ICMPV6_NA, ICMPV6_CODE: 0}
 _UDP4: Match = {ETH_TYPE: ETH_TYPE_IPV4, IP_PROTO: PROTO_UDP}
 _UDP6: Match = {ETH_TYPE: ETH_TYPE_IPV6, IP_PROTO: PROTO_UDP}
 _SENDER: Match = {IN_PORT: Var("port"), ETH_SRC: Var("mac")}
+
+HIDDEN = 108
+"""The priority in table output of the flow that withholds advertisements. It is above those that send."""
+
+_HIDDEN_ROUTER = Template(OUTPUT, HIDDEN, {OUT_PORT: Var("port"), **_ICMPV6, ICMPV6_TYPE: ICMPV6_RA})
 
 
 class _GuardedMessage(NamedTuple):
@@ -433,6 +447,8 @@ def _shared_flows(owner: Owner, checks_ip: bool) -> Iterator[Flow]:
 
 def _port_flows(port: int, security: PortSecurity) -> Iterator[Entry]:
     flow_cookie = cookie(security.owner)
+    if security.hides_routers:
+        yield _HIDDEN_ROUTER(flow_cookie, port=port)
     for source in security.sources:
         # ARP probes and link-local addresses need extra flows only if no allowed prefix covers them.
         allow_probes = _ANY_IPV4 not in source.ipv4 and PROBE not in source.ipv4

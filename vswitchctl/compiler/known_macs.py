@@ -19,6 +19,8 @@ from vswitchctl.compiler.forwarding_inputs import switch_paths
 from vswitchctl.compiler.forwarding_plan import ForwardingPlan, forwarding_plan, routing_plan
 from vswitchctl.compiler.layout_parts import link_index
 from vswitchctl.compiler.switch_ports import PortNumbers, numbers_towards, port_numbers
+from vswitchctl.compiler.untaken_addresses import untaken_interfaces
+from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.switch import KnownAddress, KnownMac, SentOn
 from vswitchctl.runtime.differences import only_keys
 from vswitchctl.topology.graph.paths import Forwarding, LinkIndex
@@ -108,6 +110,7 @@ def _network_view(
     forwarding_plan,
     _network_views,
     port_numbers,
+    untaken_interfaces,
     Collected(lambda name, hooks: {name: hooks.macs}),
     compare=True,
 )
@@ -116,6 +119,7 @@ def mac_tables(
     plan: ForwardingPlan,
     views: Mapping[tuple[str, str], _NetworkView],
     numbers: PortNumbers,
+    untaken: Mapping[str, Interface],
     feature_macs: Mapping[str, Sequence[MacLocation]],
 ) -> dict[str, MacTable]:
     """Return the static MAC and IP address entries of each bridge.
@@ -128,8 +132,9 @@ def mac_tables(
         ofports = tuple(map(numbers.get, zip(repeat(bridge), view.next_hops)))
         # An endpoint has a direct port if it is on this bridge, or if its VM is migrating here.
         direct_ofports = tuple(map(numbers.get, zip(repeat(bridge), view.ends)))
+        unanswered = frozenset(end for end, one in untaken.items() if one.network == network)
         parts[bridge].append(
-            items.get_group((bridge, network), _network_table, view, ofports, direct_ofports)
+            items.get_group((bridge, network), _network_table, view, ofports, direct_ofports, unanswered)
         )
         if view.other_hops:
             parts[bridge].append(MacTable(sent_on=tuple(_sent_on_other_paths(bridge, view, numbers))))
@@ -161,7 +166,11 @@ def _merge(tables: Sequence[MacTable]) -> MacTable:
 
 
 def _network_table(
-    items: Items, view: _NetworkView, ofports: Sequence[int | None], direct_ofports: Sequence[int | None]
+    items: Items,
+    view: _NetworkView,
+    ofports: Sequence[int | None],
+    direct_ofports: Sequence[int | None],
+    untaken: frozenset[str],
 ) -> MacTable:
     tag = view.tag
     shared = view.shared
@@ -177,8 +186,14 @@ def _network_table(
         table = items.get(
             end, _endpoint_table, end, endpoint, is_local, ofport, direct_ofport, tag, needs_addresses, shared
         )
-        tables.append(table)
+        tables.append(_without_ipv6_answers(table) if end in untaken else table)
     return _merge(tables)
+
+
+def _without_ipv6_answers(table: MacTable) -> MacTable:
+    """Let the guest answer neighbour solicitations by itself, as one on another bridge does."""
+    known = (one._replace(ofport=None) if one.version == 6 else one for one in table.addresses)
+    return table._replace(addresses=tuple(known))
 
 
 def _endpoint_table(

@@ -22,7 +22,10 @@ from vswitchctl.drivers.vm_probe.tap_socket import DISCOVERY_FILTER, ETH_P_ALL, 
 from vswitchctl.model.ip_numbers import eui64
 from vswitchctl.runtime.time_scale import scaled
 lazy from vswitchctl import frames
-lazy from vswitchctl.drivers.vm_probe.frames import sender_of
+lazy from vswitchctl.drivers.vm_probe.frames import is_router_advertisement, sender_of
+
+ROUTERS: Final = "ff02::2"
+"""A question for this address asks for any IPv6 router."""
 
 ROUNDS: Final = 3
 ROUND_SECONDS: Final = scaled(0.15)
@@ -49,7 +52,9 @@ def has_carrier(device: str) -> bool:
     return False
 
 
-def find_holders(questions: Collection[Question], ignored_macs: Collection[str]) -> dict[Question, str]:
+def find_holders(
+    questions: Collection[Question], ignored_macs: Collection[str], round_seconds: float = ROUND_SECONDS
+) -> dict[Question, str]:
     """Return the MAC address that answers each question, if any does. Raises OSError."""
     asked: dict[tuple[str, int, str], list[Question]] = {}
     for question in questions:
@@ -65,7 +70,7 @@ def find_holders(questions: Collection[Question], ignored_macs: Collection[str])
             for sender, frame in probes:
                 with suppress(OSError):  # The device is congested, so a later round asks again.
                     sender.send(frame)
-            for key, mac in _receive(sockets.values(), ROUND_SECONDS):
+            for key, mac in _receive(sockets.values(), round_seconds):
                 if key in asked and mac not in ignored_macs:
                     holders.update(dict.fromkeys(asked[key], mac))
             if len(holders) == len(questions):
@@ -93,7 +98,11 @@ def _probe(sender: socket.socket, vlan: int, address: str) -> bytes:
         frame = frames.arp_request(frames.Station(mac, bytes(4)), target.packed)
     else:
         link_local = IPv6Address("fe80::") + eui64(int.from_bytes(mac))
-        frame = frames.neighbour_solicitation(frames.Station(mac, link_local.packed), target.packed)
+        asker = frames.Station(mac, link_local.packed)
+        if address == ROUTERS:
+            frame = frames.router_solicitation(asker)
+        else:
+            frame = frames.neighbour_solicitation(asker, target.packed)
     if not vlan:
         return frame
     destination, source, ethertype = struct.unpack_from("!6s6sH", frame)
@@ -116,4 +125,4 @@ def _receive(sockets: Iterable[socket.socket], seconds: float) -> Iterator[tuple
                 vlan = tag & _VLAN_ID_BITS if status & _TP_STATUS_VLAN_VALID else 0
                 if sender := sender_of(frame):
                     mac, address = sender
-                    yield (source[0], vlan, address), mac
+                    yield (source[0], vlan, ROUTERS if is_router_advertisement(frame) else address), mac

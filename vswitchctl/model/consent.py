@@ -19,6 +19,7 @@ NEEDS_CONSENT: Final = frozenset(
         "host-route-overlaps",
         "lan-address-in-use",
         "lan-cut-off",
+        "lan-ipv6-ends",
         "no-working-path",
         "static-host-replaced",
         "vm-disconnected",

@@ -53,6 +53,9 @@ class RoundTrip(NamedTuple):
     def of(cls, sender: Party, receiver: Party, way: Way) -> RoundTrip:
         source = Remote(way.sources, (sender.identity,), sender.port.network)
         destination = Remote(way.destinations, (receiver.identity,), receiver.port.network)
+        if not way.entity:
+            source = sender.on_own_link(source)
+            destination = receiver.on_own_link(destination)
         denials = tuple(list_denials(receiver, way, source))
         # NAT hides who is behind an address.
         if way.seen:

@@ -85,7 +85,15 @@ class RuleComparison:
         old_policy = self._old_policy
         new_policy = self._new_policy
         for network in self._old.networks:
-            yield _Peer(LINK_LOCAL, old_policy.link_local_bits(network), new_policy.link_local_bits(network))
+            old_bits = old_policy.link_local_bits(network)
+            new_bits = new_policy.link_local_bits(network)
+            yield _Peer(LINK_LOCAL, old_bits, new_bits)
+            was_covered = old_policy.link_addresses(network) - LINK_LOCAL
+            is_covered = new_policy.link_addresses(network) - LINK_LOCAL
+            if (was_covered and old_bits) or (is_covered and new_bits):
+                yield _Peer(
+                    was_covered or is_covered, old_bits if was_covered else 0, new_bits if is_covered else 0
+                )
         successors = {station.name: station for station in declared_stations(self._new)}
         for station in declared_stations(self._old):
             successor = successors.get(station.name)

@@ -20,7 +20,7 @@ from vswitchctl.model.entity_id import EntityId, Section
 from vswitchctl.model.helper_policy import HelperPolicy, datapaths_without_helpers
 from vswitchctl.model.state.domains import VmFacts, index_bridges
 from vswitchctl.model.state.host_device import DeviceUse
-from vswitchctl.model.state.host_guard import HostGuard, SiteAddresses
+from vswitchctl.model.state.host_guard import HostGuard, SiteAddresses, Untaken
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.state.resources import (
     DesiredState,
@@ -212,6 +212,7 @@ class HostState:
         uplink_devices: UplinkDevices | None = None,
         missing_modules: frozenset[str] = frozenset(),
         read_site_addresses: Callable[[], SiteAddresses] = SiteAddresses,
+        read_untaken: Callable[[], frozenset[Untaken]] = frozenset,
         helper_policy: HelperPolicy = "on",
     ) -> None:
         """Set up the drivers and caches for one host.
@@ -240,6 +241,7 @@ class HostState:
         self._missing_modules = missing_modules
         self._helper_policy = helper_policy
         self._read_site_addresses = read_site_addresses
+        self._read_untaken = read_untaken
         # Caches compare their inputs by identity. `Latest` reuses a function's last result for the same
         # arguments, and `Steady` returns the previous object in place of an equal one.
         self._facts = Latest(Facts)
@@ -408,6 +410,7 @@ class HostState:
             link_speeds=self._speeds.known,
             ovs_version=self._speeds.ovs_version,
             host_guard=self._host_guard(intent, netlink),
+            untaken=self._read_untaken(),
         )
 
     def _run_compiler(

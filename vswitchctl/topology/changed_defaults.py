@@ -16,6 +16,7 @@ from vswitchctl.model.state.joined_nics import DEFAULT_GROUP
 from vswitchctl.model.state.upgrade_keys import UpgradeKey, UpgradeKeys
 from vswitchctl.topology.graph.mtu import network_mtus
 from vswitchctl.topology.queries.free_addresses import free_addresses
+from vswitchctl.topology.queries.lan_ipv6 import find_denied_networks, has_unlisted_ipv6, list_ipv6_users
 from vswitchctl.topology.queries.own_prefixes import division_of
 from vswitchctl.topology.queries.way_out import bridged_networks, networks_leading_to, networks_with_way_out
 from vswitchctl.topology.upgrade_keys import value_at
@@ -96,6 +97,16 @@ def _keep_subnets_whole(topology: Topology) -> Iterator[Addition]:
             yield ("networks", name, "range"), [*network.range, *ranges]
 
 
+def _exempt_ipv6(topology: Topology) -> Iterator[Addition]:
+    """Find the LANs whose own IPv6 an interface may use, although a denial names their network."""
+    for name in sorted(find_denied_networks(topology) & topology.networks.keys()):
+        network = topology.networks[name]
+        if not has_unlisted_ipv6(network) or not (network.adopted or name in bridged_networks(topology)):
+            continue
+        if any(user.may_choose and user.is_denied for user in list_ipv6_users(topology, name)):
+            yield ("networks", name, "exempt_ipv6"), True
+
+
 CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "dns-forwarding": ChangedDefault(
         _forward_dns,
@@ -119,6 +130,13 @@ CHANGED_DEFAULTS: Final[Mapping[str, ChangedDefault]] = {
     "local-mtu": ChangedDefault(
         _keep_local_mtus, key="local_mtu: true", exposure="", loss="", outlasts=_has_same_mtu
     ),
+    "lan-ipv6": ChangedDefault(
+        _exempt_ipv6,
+        key="exempt_ipv6: true",
+        exposure="IPv6 passes the denials that name these networks, which list no IPv6 subnet: {names}",
+        loss="a denial that names one of these networks also cuts all IPv6 through its LAN, unless you add "
+        "the LAN's IPv6 subnet: {names}",
+    ),
     "own-prefixes": ChangedDefault(
         _keep_subnets_whole,
         key="range: SUBNET",
@@ -138,14 +156,15 @@ def find_upgrade_keys(topology: Topology) -> UpgradeKeys:
     )
 
 
-@derived(*GRAPH, compare=eq)
+@derived(*GRAPH, "acls", compare=eq)
 def find_keys_after_0_14(topology: Topology) -> UpgradeKeys:
     """Return the keys that a topology of 0.14.0 needs."""
     whole = (
         UpgradeKey("own-prefixes", path, value, written=value_at(topology, path))
         for path, value in _keep_subnets_whole(topology)
     )
-    return (*_forward_dns_behind_vlans(topology), *whole)
+    exempt = (UpgradeKey("lan-ipv6", path, value) for path, value in _exempt_ipv6(topology))
+    return (*_forward_dns_behind_vlans(topology), *whole, *exempt)
 
 
 def _forward_dns_behind_vlans(topology: Topology) -> UpgradeKeys:

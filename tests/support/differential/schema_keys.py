@@ -30,6 +30,8 @@ LEFT_OUT = {
     "It concerns only DHCP clients or lookups, and the namespaces have fixed addresses.": """
         ClientDhcp.* DhcpRoute.* Interface.dhcp Dhcp.boot_* Dhcp.options Dhcp.lease_time Dhcp.default_route
         Dhcp.address Dhcp.gateway Dhcp.domain Dhcp.search Dhcp.forward Dhcp.ntp Dhcp.routes""",
+    "It concerns addresses that no file lists, which tests/system/test_lan_ipv6.py tries.": """
+        Network.exempt_ipv6""",
     "It samples packets without any flow.": "Topology.sflow Sflow.*",
     "The product writes it, for automatic addresses or for a router with `through_host`.": """
         Interface.chosen Uplink.through_host RouterRoute.through_host""",

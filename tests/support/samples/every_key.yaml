@@ -64,7 +64,8 @@ networks:
     portgroups:
       all: {trunk: all, port_security: false, learn_limit: 9}
   back: {tenant: blue, subnets: 10.3.0.0/24, gateway: 10.3.0.1, vlan: 30, mtu: 1400, local_mtu: true, external_dhcp: true}
-  home: {tenant: green, subnets: 10.4.0.0/24, gateway: 10.4.0.1, mtu: 1400, any_source: true}
+  home: {tenant: green, subnets: 10.4.0.0/24, gateway: 10.4.0.1, mtu: 1400, any_source: true,
+    exempt_ipv6: true}
   wan: {tenant: red, subnets: 198.51.100.0/24, gateway: 198.51.100.2, mtu: 1400}
   sensor: {tenant: red, mtu: 1400}
   own: {tenant: green, subnets: 10.5.0.0/24}

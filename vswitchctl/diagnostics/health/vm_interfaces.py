@@ -65,7 +65,7 @@ _WORST_FIRST: Final = (Health.DOWN, Health.DEGRADED, Health.UNCHECKED, Health.IN
 _Expected = ExpectedInterface | RefusedNic
 
 
-class _DomainIndex:
+class DomainIndex:
     """An index of libvirt's domains by UUID, and by name if the name is unique."""
 
     def __init__(self, observed: ObservedDomains) -> None:
@@ -103,7 +103,7 @@ class InterfaceObserver:
     def __init__(self, loop: LoopHandle) -> None:
         self._loop = loop
         # `Latest` wraps a function, and reuses its last result while the argument stays the same.
-        self._index_domains = Latest(_DomainIndex)
+        self._index_domains = Latest(DomainIndex)
         self._group_ports = Latest(_ports_by_owner)
         self._reload_queue: list[str] = []
         self._history = VmHistory()
@@ -146,10 +146,10 @@ class InterfaceObserver:
         return set(batch)
 
     def _measure(
-        self, parts: Sequence[_Expected], domains: _DomainIndex, snapshot: HealthSnapshot
+        self, parts: Sequence[_Expected], domains: DomainIndex, snapshot: HealthSnapshot
     ) -> _Evidence:
         evidence = _Evidence(snapshot, self._group_ports(snapshot.last_pass.desired))
-        plugged = _find_tap_devices(parts, domains)
+        plugged = find_tap_devices(parts, domains)
         self._guest_mtus.update(plugged)
         if plugged:
             evidence.mtus = read_mtus({device for _, device in plugged})
@@ -186,7 +186,7 @@ class InterfaceObserver:
                     leases[Owner(name, Section.INTERFACES.id(end))] = ipv4
         return leases
 
-    def _judge(self, part: _Expected, domains: _DomainIndex, evidence: _Evidence) -> NicVerdict:
+    def _judge(self, part: _Expected, domains: DomainIndex, evidence: _Evidence) -> NicVerdict:
         domain = domains.get(part.domain)
         if domain is None or domain.unread or not is_running(domain):
             return judge_absent_vm(domain, libvirt_replies=not domains.silent)
@@ -211,7 +211,7 @@ class InterfaceObserver:
         part: ExpectedInterface,
         domain: Domain,
         nic: DomainInterface,
-        domains: _DomainIndex,
+        domains: DomainIndex,
         evidence: _Evidence,
     ) -> NicVerdict:
         """Run all checks on an interface of a running VM, and return the worst result."""
@@ -258,7 +258,7 @@ class InterfaceObserver:
 
 
 def _find_vms_to_reload(
-    parts: Sequence[_Expected], verdicts: Sequence[NicVerdict], domains: _DomainIndex
+    parts: Sequence[_Expected], verdicts: Sequence[NicVerdict], domains: DomainIndex
 ) -> set[str]:
     """Return the UUIDs of the active VMs that seem faulty or cannot be probed.
 
@@ -275,9 +275,7 @@ def _find_vms_to_reload(
     return uuids
 
 
-def _find_tap_devices(
-    parts: Sequence[_Expected], domains: _DomainIndex
-) -> list[tuple[ExpectedInterface, str]]:
+def find_tap_devices(parts: Sequence[_Expected], domains: DomainIndex) -> list[tuple[ExpectedInterface, str]]:
     """Return the interfaces of running VMs that have a TAP device, each with the name of the device."""
     found = []
     for part in parts:
@@ -331,7 +329,7 @@ def _ports_by_owner(desired: DesiredState) -> dict[Owner, list[PortKey]]:
 
 
 def _build_health_view(
-    part: _Expected, verdict: NicVerdict, domains: _DomainIndex, evidence: _Evidence
+    part: _Expected, verdict: NicVerdict, domains: DomainIndex, evidence: _Evidence
 ) -> Fault:
     host = evidence.snapshot.host
     domain = domains.get(part.domain)

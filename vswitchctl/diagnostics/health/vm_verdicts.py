@@ -1,14 +1,18 @@
 """Determine the health of a VM interface from its NIC's state and the addresses that the VM uses."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
 from vswitchctl.diagnostics.health.vm_expectations import ExpectedInterface, RefusedNic
 from vswitchctl.diagnostics.health.vm_own_address import describe_assignment
+from vswitchctl.model.ip_numbers import eui64
 from vswitchctl.model.state.domains import Domain, DomainInterface
 from vswitchctl.model.views.health import Health
 from vswitchctl.shell_words import shell_command
+
+_PRIVATE = "private SLAAC (temporary or stable-privacy)"
+"""An address counts as private if its identifier is too long to have been typed."""
 
 _ALL_IP_VERSIONS = 0
 """This value of `NicVerdict.ip_version` says that a fault is not limited to IPv4 or IPv6."""
@@ -202,26 +206,46 @@ def _missing_address_verdict(
     for address in missing:
         wrong = _find_wrong_address(expected, senders, _ip_version(address))
         if wrong:
+            chosen_kind = _name_slaac_kind(wrong, expected.mac)
             if wrong in former_addresses:
                 problem = f"$vm still uses its former address {wrong} instead of {address}"
             else:
-                problem = f"$vm uses the wrong address {wrong} instead of {address}"
+                problem = f"$vm uses the {chosen_kind or 'wrong'} address {wrong} instead of {address}"
             remedy = _address_remedy(expected, address)
             if expected.topology and expected.topology.networks[expected.interface.network].external_dhcp:
                 remedy += (
                     f" If it uses DHCP, reserve that address in the server, or write {wrong} in the file."
                 )
-            if expected.topology is not None and wrong not in former_addresses:
+            if expected.topology is not None and wrong not in former_addresses and chosen_kind != _PRIVATE:
                 remedy = f"{remedy} {describe_assignment(expected.topology, expected.name, wrong)}".rstrip()
             return NicVerdict(
                 health,
-                problem,
+                problem + _describe_withheld_name(expected, lost_version),
                 remedy,
                 ip_version=lost_version,
                 lacks_address=True,
                 condition="wrong-address",
             )
-    return _no_reply_verdict(expected, missing[0], health, lost_version)
+    verdict = _no_reply_verdict(expected, missing[0], health, lost_version)
+    if lost_version == 6 and any(one.version == 6 and one.is_link_local for one in map(ip_address, senders)):
+        problem = f"$vm does not reply at its address {missing[0]}, and was seen only with a link-local one"
+        verdict = replace(verdict, problem=problem)
+    return replace(verdict, problem=verdict.problem + _describe_withheld_name(expected, lost_version))
+
+
+def _name_slaac_kind(address: str, mac: str) -> str:
+    """Return the kind of an IPv6 address that a guest has chosen by itself, or '' if it was set by hand."""
+    if ":" not in address:
+        return ""
+    identifier = int(ip_address(address)) % (1 << 64)
+    if identifier == eui64(int(mac.replace(":", ""), 16)):
+        return "SLAAC (EUI-64)"
+    return _PRIVATE if identifier >> 32 else ""
+
+
+def _describe_withheld_name(expected: ExpectedInterface, lost_version: int) -> str:
+    """Return a clause on what `features/untaken_addresses/` does about the fault."""
+    return "; meanwhile, DNS gives only its IPv4 address" if lost_version == 6 and expected.has_dhcp else ""
 
 
 def _wrong_mac_verdict(expected: ExpectedInterface, used_mac: str) -> NicVerdict:
@@ -256,6 +280,8 @@ def _no_reply_verdict(
 
 
 def _address_remedy(expected: ExpectedInterface, address: str) -> str:
+    if expected.has_dhcp and ":" in address:
+        return f"Start or restart a DHCPv6 client in the VM, or configure the address {address} in the VM."
     if expected.has_dhcp:
         return f"Restart the DHCP client in the VM, or configure the address {address} in the VM."
     return f"Configure the address {address} in the VM."

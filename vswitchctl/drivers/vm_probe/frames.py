@@ -122,6 +122,12 @@ def sender_of(frame: bytes) -> tuple[str, str] | None:
     return None
 
 
+def is_router_advertisement(frame: bytes) -> bool:
+    """Check the type of a frame that `sender_of` has accepted."""
+    is_ipv6 = int.from_bytes(frame[_ETHERTYPE], "big") == ETH_TYPE_IPV6
+    return is_ipv6 and bool(frame[_ICMPV6_TYPE] == icmpv6.ND_ROUTER_ADVERT)
+
+
 def _arp_request(destination: str, tag: int, sender_mac: str, sender: str, target: str) -> bytes:
     request = arp.arp_ip(arp.ARP_REQUEST, sender_mac, sender, "00:00:00:00:00:00", target)
     return _frame(destination, tag, ETH_TYPE_ARP, request)

@@ -31,6 +31,7 @@ _ICMPV6_TYPE_OFFSET = 54
 
 # These are ICMPv6 types.
 _ECHO_REPLY = 129
+_ROUTER_ADVERTISEMENT: Final = 134
 _SOLICITATION = 135
 _ADVERTISEMENT = 136
 
@@ -49,6 +50,7 @@ DISCOVERY_FILTER: Final = bpf.assemble(
         Instruction(bpf.IF_EQUAL, socket.IPPROTO_ICMPV6, otherwise="ignore"),
         Instruction(bpf.LOAD_BYTE, _ICMPV6_TYPE_OFFSET),
         Instruction(bpf.IF_EQUAL, _ECHO_REPLY, then="receive"),
+        Instruction(bpf.IF_EQUAL, _ROUTER_ADVERTISEMENT, then="receive"),
         Instruction(bpf.IF_EQUAL, _SOLICITATION, then="receive"),
         Instruction(bpf.IF_EQUAL, _ADVERTISEMENT, otherwise="ignore"),
         "receive",

@@ -17,6 +17,13 @@ def hosts_lines(records: Iterable[Record], own_domain: str) -> Iterator[str]:
             yield from (f"{address} {record.name}{short}" for address in record.addresses)
 
 
+def without_addresses(hosts: str, addresses: Collection[str]) -> str:
+    """Return a file in the format of hosts(5) without the lines of some addresses."""
+    return "".join(
+        line for line in hosts.splitlines(keepends=True) if line.partition(" ")[0] not in addresses
+    )
+
+
 def wildcard_lines(records: Iterable[Record]) -> list[str]:
     """Return the settings for wildcards. They are sorted, so that a reordered file restarts nothing."""
     lines = []

@@ -34,7 +34,7 @@ MAX_ASKED_POOL: Final = 256
 """Only this many addresses of one NAT pool are asked for, so that the probes do not flood the LAN."""
 
 
-class _Lan(NamedTuple):
+class Lan(NamedTuple):
     """The place at which a host reaches the physical LAN of a network."""
 
     host: str
@@ -54,7 +54,7 @@ class _Lan(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    lan: _Lan
+    lan: Lan
     network: str
     address: str
     use: str
@@ -64,10 +64,10 @@ class _Claim(NamedTuple):
         return Question(self.lan.devices, self.lan.vlan, self.address)
 
 
-def _find_lans(stored: Stored) -> dict[str, list[_Lan]]:
+def find_lans(stored: Stored) -> dict[str, list[Lan]]:
     """Return the physical LANs of each network. A remote switch has no daemon that could ask."""
     topology = stored.declared
-    lans = defaultdict[str, list[_Lan]](list)
+    lans = defaultdict[str, list[Lan]](list)
     for name, node in index_nodes(topology).infrastructure.items():
         if isinstance(node, Uplink) and not node.through_host:
             devices = node.interfaces
@@ -80,11 +80,11 @@ def _find_lans(stored: Stored) -> dict[str, list[_Lan]]:
         host = (placement(topology).get(name, HOME) if topology.hosts else HOME) or stored.home
         if not is_switch(host):
             for network, vlan in vlans.items():
-                lans[network].append(_Lan(host, devices, vlan))
+                lans[network].append(Lan(host, devices, vlan))
     return lans
 
 
-def _list_claims(stored: Stored, lans: dict[str, list[_Lan]]) -> Iterator[_Claim]:
+def _list_claims(stored: Stored, lans: dict[str, list[Lan]]) -> Iterator[_Claim]:
     uses: dict[tuple[str, str], str] = {}
     for claim in list_claims(stored.declared, lans):
         address_of = IPv4Address if claim.version == 4 else IPv6Address
@@ -97,12 +97,12 @@ def _list_claims(stored: Stored, lans: dict[str, list[_Lan]]) -> Iterator[_Claim
 def _list_new_claims(change: PlannedChange) -> list[_Claim]:
     if change.keeps_layout:
         return []
-    lans = _find_lans(change.declared)
+    lans = find_lans(change.declared)
     if change.before is None:
         return list(_list_claims(change.declared, lans))
     old = change.before.declared
     new = change.declared.topology
-    former_lans = _find_lans(change.before)
+    former_lans = find_lans(change.before)
     if lans == former_lans and new.networks is old.networks and new.routers is old.routers:
         return []
     former = {(claim.lan, claim.address) for claim in _list_claims(change.before, former_lans)}
@@ -130,7 +130,7 @@ def _find_own_macs(change: PlannedChange) -> set[str]:
 
 def _find_used_addresses(change: PlannedChange) -> Iterator[WarningView]:
     claims = [claim for claim in _list_new_claims(change) if claim.lan.host in (HOME, change.loop.host)]
-    obstacles = {lan: _find_obstacle(lan) for lan in {claim.lan for claim in claims}}
+    obstacles = {lan: find_obstacle(lan) for lan in {claim.lan for claim in claims}}
     questions = {claim.question for claim in claims if not obstacles[claim.lan]}
     try:
         holders = find_holders(questions, _find_own_macs(change)) if questions else {}
@@ -159,7 +159,7 @@ def _find_used_addresses(change: PlannedChange) -> Iterator[WarningView]:
         )
 
 
-def _find_obstacle(lan: _Lan) -> str:
+def find_obstacle(lan: Lan) -> str:
     """Return why a LAN cannot be asked, or '' if it can."""
     if not lan.has_link:
         return "the link is down"

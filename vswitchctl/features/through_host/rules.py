@@ -211,10 +211,10 @@ class Rules:
 
     def _list_open_ipv6(self) -> Iterator[tuple[Ipv6Forward, frozenset[str]]]:
         """Yield the IPv6 forwards whose address the host has, with the devices that let their clients in."""
-        by_port = {forward.port: forward for forward in self.ipv6_forwards}
+        by_port: dict[object, Ipv6Forward] = {forward.port: forward for forward in self.ipv6_forwards}
         for ways in self.ways.values():
             for opened in ways.forwards:
-                forward = by_port.get((opened.protocol, opened.ports, opened.named))  # type: ignore[arg-type]
+                forward = by_port.get((opened.protocol, opened.ports, opened.named))
                 if forward and opened.addresses:
                     yield forward, ways.list_entrances(opened) - self._adopted_bridges()
 

@@ -30,6 +30,7 @@ from vswitchctl.intent.reports.status_commands import (
     RegisterCommand,
     ReportCommand,
     ReportRemovalCommand,
+    RowTest,
 )
 from vswitchctl.intent.topologies.held_links import FailureReportsCommand
 from vswitchctl.intent.topologies.tables import APPLIED, ARRIVAL, DEPARTURE, FAILED_TUNNEL, MIGRATION, MOVE
@@ -295,9 +296,11 @@ class ReportStore(IntentClient):
         self._replace_own_rows(MIGRATION, records_as_rows(came))
         self._replace_own_rows(DEPARTURE, [departure._asdict() for departure in left])
 
-    def _replace_own_rows(self, table: str, rows: Collection[Mapping[str, str | int]]) -> None:
-        """Replace this host's rows in a table, unless the rows are already up to date."""
-        self._write_own_rows(OwnRowsCommand(self._replica, self.host, table, rows))
+    def _replace_own_rows(
+        self, table: str, rows: Collection[Mapping[str, str | int]], selects: RowTest = lambda _: True
+    ) -> None:
+        """Replace this host's selected rows in a table, unless the rows are already up to date."""
+        self._write_own_rows(OwnRowsCommand(self._replica, self.host, table, rows, selects))
 
     def _write_own_rows(self, command: OwnRowsCommand) -> None:
         with self._reading():

@@ -19,6 +19,14 @@ class SiteAddresses(NamedTuple):
     published: frozenset[IPv4Address | IPv6Address] = frozenset()
 
 
+class Untaken(NamedTuple):
+    """A host's report that a VM's interface answers in IPv4, but not at its IPv6 address."""
+
+    host: str
+    topology: str
+    end: str
+
+
 class HostGuard(NamedTuple):
     """The addresses that the flows of every topology guard on an exit host or a host with DNS rules.
 
