@@ -5,6 +5,7 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
+import yaml
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browser import FAILED_REQUEST, rows, show
@@ -150,5 +151,8 @@ def test_a_form_neither_loses_a_router_nor_keeps_a_last_denial(
             consent.check()
         apply_and_keep(page)
         assert "action: deny" not in run_script(stack, "vswitchctl export shop")
-        change_with_form(page, "Add rule", {"ACL": "vms", "Action": "deny", "Protocol": "any"})
-    assert "{direction: in, action: deny}" in run_script(stack, "vswitchctl export shop")
+        rule = {"ACL": "A new ACL", "Name of the ACL": "vms", "Action": "deny", "Protocol": "any"}
+        change_with_form(page, "Add rule", rule)
+        show(page, "networks/port-groups")
+        change_with_form(page, "Change port group vms/default", {"vms": True})
+    assert yaml.safe_load(run_script(stack, "vswitchctl export shop")) == yaml.safe_load(site)

@@ -69,6 +69,12 @@ def test_a_vlan_that_fails_towards_two_hosts_is_one_part(site):
     assert len(views) > count.total == count.faulty == 3
 
 
+def test_a_dead_host_comes_before_a_fault_that_concerns_more_endpoints(site):
+    router = part("gateway", "hv1", "routers/edge")
+    first, second = status(site, [router, DEAD_HOST]).problems
+    assert first.kind == "host" and first.endpoints < second.endpoints
+
+
 def test_the_parts_of_a_dead_host_count_as_unchecked(site):
     assert counts(status(site, [DEAD_HOST])) == {
         "host": (1, 0),

@@ -5,7 +5,7 @@ import type { FileEdit } from "../editor/files";
 import { asList, valueAt } from "../editor/yaml_values";
 import { Entry, type Form, type FormFunction, NUMBER_OR_WORD, splitList, withDefault } from "./form";
 import { askForwardRules, type ForwardQuery, lookUpRules, warnOfUnguarded } from "./forward_rule";
-import { completeName, endpointChoices, namesOf, type Nic } from "./names";
+import { completeName, endpointChoices, listSome, namesOf, type Nic } from "./names";
 
 type NatRow = Pick<
   Schemas["NatView"],
@@ -46,6 +46,26 @@ function targetQuestion(form: Form, router: string) {
   } as const;
 }
 
+/** The name of a VM may contain spaces, so only commas separate the targets. */
+function splitTargets(text: string): string[] {
+  return text
+    .split(",")
+    .map((name) => name.trim())
+    .filter(Boolean);
+}
+
+/** Return the error of the typed targets. The daemon checks a file without knowing the VMs that have joined. */
+function explainTargets(form: Form, router: string, text: string, port = ""): string | undefined {
+  const known = endpointChoices(nicsBehind(form, router)).map(({ value }) => value);
+  for (const target of splitTargets(text)) {
+    const [, name, ownPort] = TARGET.exec(completeTarget(form, router, target))!;
+    if (ownPort && port && ownPort !== port) return `${target} has another port than the target port.`;
+    const isBareName = /^[\w-]+$/.test(name) && !valueAt(form.subject.topology, ["nodes", name]);
+    if (isBareName && known.length)
+      return `Choose from ${listSome(known)}, or write NETWORK/${name} for a VM that does not exist yet.`;
+  }
+}
+
 /** Ask for the targets, and return them with their ports. */
 function askTargets(forward: Entry, router: string, outsidePorts: string): string[] {
   const { form } = forward;
@@ -63,6 +83,7 @@ function askTargets(forward: Entry, router: string, outsidePorts: string): strin
     ...targetQuestion(form, router),
     initial,
     hint: "To balance the load, list several.",
+    error: explainTargets(form, router, form.answer("to", initial), form.answer("target port", storedPort)),
     path: [...forward.path, "to"],
     isNarrow: true,
   });
@@ -73,14 +94,9 @@ function askTargets(forward: Entry, router: string, outsidePorts: string): strin
     error: /^\d*$/.test(form.answer("target port")) ? undefined : "Enter one port number, or nothing.",
     isNarrow: true,
   });
-  // The name of a VM may contain spaces, so only commas separate the targets.
-  const targets = names
-    .split(",")
-    .map((name) => name.trim())
-    .filter(Boolean)
-    .map((name) => completeTarget(form, router, name));
+  const targets = splitTargets(names).map((name) => completeTarget(form, router, name));
   const texts = targets.map((name) => {
-    const suffix = port || (TARGET.exec(name)![2] ? "" : impliedPort);
+    const suffix = TARGET.exec(name)![2] ? "" : port || impliedPort;
     return suffix ? `${name}:${suffix}` : name;
   });
   if (texts.join() !== asList(forward.get("to")).join())
@@ -208,7 +224,12 @@ function askFloatingIp(form: Form, router: string, former = ""): FileEdit[] {
   const parent = ["routers", router, "floating"];
   const initial = String(valueAt(form.subject.topology, [...parent, former]) ?? "");
   const address = form.askName(parent, { label: "Outside address" }, former);
-  const typed = form.ask("target", { ...targetQuestion(form, router), initial, path: [...parent, address] });
+  const typed = form.ask("target", {
+    ...targetQuestion(form, router),
+    initial,
+    path: [...parent, address],
+    error: explainTargets(form, router, form.answer("target", initial)),
+  });
   const value = typed && completeTarget(form, router, typed);
   if (address === former && value === initial) return [];
   warnOfUnguarded(

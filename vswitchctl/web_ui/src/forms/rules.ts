@@ -187,6 +187,19 @@ export const deleteRule =
   (form) => {
     const { rule, others, stored } = findRule(form, acl, number);
     const replacement = replaceLastRule(form, acl, others, stored);
-    const isUnused = !others.length && !usersOf(form.subject, acl).length;
-    return [...replacement, { op: "remove", path: isUnused ? ["acls", acl] : rule.path }];
+    if (others.length || replacement.length) return [...replacement, { op: "remove", path: rule.path }];
+    // An ACL cannot be empty, so it goes with its last rule.
+    const removals = usersOf(form.subject, acl).map(({ kind, name, acls }): FileEdit => {
+      const rest = acls.filter((other) => other !== acl);
+      return { op: "set", path: [...pathOfUser(kind, name), "acls"], value: rest.length ? rest : null };
+    });
+    return [...removals, { op: "remove", path: ["acls", acl] }];
   };
+
+/** A port group is named NETWORK/GROUP, and an interface NODE:DEVICE, whose device can be a MAC address. */
+function pathOfUser(kind: User["kind"], name: string): string[] {
+  const [, parent, own] = /^([^/:]*)[/:](.*)$/.exec(name)!;
+  return kind === "portgroup"
+    ? ["networks", parent, "portgroups", own]
+    : ["nodes", parent, "interfaces", own];
+}

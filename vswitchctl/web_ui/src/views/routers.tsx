@@ -6,6 +6,7 @@ import { byName } from "../format";
 import { AddButton, buttonColumn, EntryButtons } from "../forms";
 import { healthOf } from "../objects/health";
 import { idOf, interfaceLabel, ratesOfInterfaces } from "../objects/nodes";
+import { isInTransit } from "../objects/transits";
 import { interfaces, natRules, routers, routes } from "../state/inventory";
 import {
   linkColumn,
@@ -34,13 +35,32 @@ function describeActiveHosts(router: Schemas["RouterView"]): string {
     .join(", ");
 }
 
+function outsideOf({ topology, outside, through_host }: Schemas["RouterView"]) {
+  if (through_host) return "the host";
+  return outside && <ObjectLink kind="network" topology={topology} name={outside} />;
+}
+
+const natAddressOf = ({ nat, through_host }: Schemas["RouterView"]) =>
+  nat && through_host ? "host's address" : nat;
+
+/** Show the routes into a transit network as leading to the host, and leave out the network's own. */
+function listRoutes() {
+  return routes.data.value
+    ?.filter((route) => route.via || !isInTransit(route))
+    .map((route) => (isInTransit(route) ? { ...route, via: "the host", network: "" } : route));
+}
+
 const ROUTER_COLUMNS: Column<Schemas["RouterView"]>[] = [
   nameColumn("router"),
   stateColumn("Health", (router) => healthOf(router).state),
   tenantColumn,
   linkColumn("Networks", "network", (router) => router.networks, 2.5),
-  linkColumn("Outside", "network", (router) => router.outside),
-  { title: "NAT address", value: (router) => router.nat, width: 1.5 },
+  {
+    title: "Outside",
+    value: (router) => (router.through_host ? "the host" : router.outside),
+    render: outsideOf,
+  },
+  { title: "NAT address", value: natAddressOf, width: 1.5 },
   syncColumn,
   topologyColumn,
 ];
@@ -156,7 +176,7 @@ const TABS = {
   Routes: () => (
     <Table
       label="Routes"
-      rows={routes.data.value}
+      rows={listRoutes()}
       columns={ROUTE_COLUMNS}
       empty="No topology declares a router."
       fill
@@ -184,16 +204,13 @@ export const RouterDetail = detailView(
           ["Networks", objectLinks("network", topology, router.networks)],
           ["Gateways", router.gateways.join(", ")],
           ["Active gateway hosts", describeActiveHosts(router)],
-          [
-            "Outside network",
-            router.outside && <ObjectLink kind="network" topology={topology} name={router.outside} />,
-          ],
-          ["NAT address", router.nat],
+          ["Outside network", outsideOf(router)],
+          ["NAT address", natAddressOf(router)],
           ["Connects tenants", router.connects.join(", ")],
         ]}
       >
         <TableCard label="NAT" rows={natRules.data.value?.filter(isOwn)} columns={NAT_COLUMNS} />
-        <TableCard label="Routes" rows={routes.data.value?.filter(isOwn)} columns={ROUTE_COLUMNS} />
+        <TableCard label="Routes" rows={listRoutes()?.filter(isOwn)} columns={ROUTE_COLUMNS} />
         <TableCard
           label="Traffic of the networks"
           note="The rates include traffic that stays inside a network."
