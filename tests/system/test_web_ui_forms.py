@@ -386,7 +386,6 @@ def test_a_floating_ip_is_added_changed_and_deleted(open_office: OpenOffice) -> 
         button(page, "Preview the changes").click()
         expect(field(page, "Outside address")).to_have_accessible_description(re.compile(address))
     fill_form(page, {"Outside address": "198.51.100.11", "Target": "nobody"})
-    button(page, "Preview the changes").click()
     expect(field(page, "Target")).to_have_accessible_description(re.compile("nobody"))
     fill_form(page, {"Target": "web1"})
     expect(page.get_by_role("dialog")).to_contain_text("No enforced ACL denies inbound traffic to web1")
@@ -470,9 +469,8 @@ def test_an_outdated_row_does_not_delete_another_rule(
     office.text = replaced(office.text, POSTGRES_RULE, deny + POSTGRES_RULE)
     (tmp_path / "office.yaml").write_text(office.text)
     stack.apply(tmp_path / "office.yaml")
-    button(page, "Delete rule 1 of ACL postgres").click()
-    apply_and_keep(page)
-    office.expect_export((POSTGRES_RULE, ""))
+    change_with_form(page, "Delete rule 1 of ACL postgres", {"All inbound traffic": "open"})
+    office.expect_export((POSTGRES_RULE, "    - {direction: in, action: allow}\n"))
 
 
 def test_a_form_keeps_its_input_and_its_place_when_someone_inserts_a_rule(open_office: OpenOffice) -> None:

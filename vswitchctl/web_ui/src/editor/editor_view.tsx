@@ -127,7 +127,11 @@ function TopologyEditor({ name, generation }: { name: string; generation: number
       >
         <Download size={16} /> Download
       </button>
-      <button class="primary" disabled={!shown || !!isOutdated} onClick={() => setReviewed(shown)}>
+      <button
+        class="primary"
+        disabled={!shown || !!isOutdated || task.isBusy}
+        onClick={() => setReviewed(shown)}
+      >
         Preview the changes
       </button>
     </>

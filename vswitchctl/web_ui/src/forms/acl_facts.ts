@@ -84,11 +84,15 @@ export function askDefaultRule(form: Form, direction: Direction, removed: Rule[]
       { value: "deny", label: "closed" },
       { value: "allow", label: "open" },
     ],
-    hint: `No ${direction}bound rule remains for ${users}. Your choice is added as a rule.`,
+    hint: `No ${direction}bound rule allows anything for ${users}. Your choice is added as a rule.`,
     isRequired: true,
   });
   return { direction, action };
 }
+
+/** Check whether the rules of a direction only deny a part of the traffic, which the daemon refuses. */
+export const onlyDenySome = (rules: Rule[]) =>
+  rules.length > 0 && rules.every((rule) => rule.action !== "allow" && !matchesAll(rule));
 
 /** Check whether a rule matches every packet of its direction. */
 export function matchesAll(rule: Rule): boolean {

@@ -8,6 +8,7 @@ import {
   findPlace,
   hasRules,
   listUsers,
+  onlyDenySome,
   peerKey,
   type Rule,
   rulesOf,
@@ -102,13 +103,14 @@ function warnOfFirstRule(form: Form, acl: string, others: Rule[], direction: Dir
     );
 }
 
-/** Return the edits that say whether a direction is open or closed, if `lost` was its last rule for some user. */
+/** Return the edits that say whether a direction is open or closed, if nothing else says so without `lost`. */
 function replaceLastRule(form: Form, acl: string, others: Rule[], lost: Rule): FileEdit[] {
   const { subject } = form;
   const { direction } = lost;
-  if (others.some((rule) => rule.direction === direction)) return [];
+  const remaining = others.filter((rule) => rule.direction === direction);
+  if (remaining.length && !onlyDenySome(remaining)) return [];
   const users = listUsers(dependentUsers(form, acl, direction));
-  const value = users && askDefaultRule(form, direction, [lost], users);
+  const value = users && askDefaultRule(form, direction, remaining.length ? remaining : [lost], users);
   if (!value) return [];
   const overruled = usersOf(subject, acl).filter(({ acls }) =>
     acls.slice(acls.indexOf(acl) + 1).some((later) => hasRules(subject, later, direction)),
@@ -146,6 +148,11 @@ export const addRule =
     const kind = askRule(rule);
     const place = others.length ? findPlace(form, { acl: [acl], ...kind }) : undefined;
     rule.placeAt(askPosition(form, others, place?.index ?? others.length));
+    const added = rule.value as Rule;
+    const isLoneDenial = onlyDenySome(
+      [...others, added].filter(({ direction }) => direction === kind.direction),
+    );
+    if (isLoneDenial) return [...rule.edits(), ...replaceLastRule(form, acl, others, added)];
     warnOfFirstRule(form, acl, others, kind.direction);
     return rule.edits();
   };

@@ -70,7 +70,9 @@ function NatButtons(row: Schemas["NatView"]) {
   const ofIpv6 = row.address.includes(":") ? ` of ${row.address}` : "";
   return (
     <EntryButtons
-      noun={isForward ? `the forward of ${row.protocol} port ${row.port}${ofIpv6}` : `floating IP ${row.address}`}
+      noun={
+        isForward ? `the forward of ${row.protocol} port ${row.port}${ofIpv6}` : `floating IP ${row.address}`
+      }
       topology={row.topology}
       change={(forms) => (isForward ? forms.changeForward(row) : forms.changeFloatingIp(row))}
       remove={(forms) => (isForward ? forms.deleteForward(row) : forms.deleteFloatingIp(row))}
