@@ -52,6 +52,8 @@ class VpnService:
         self._files = files
         self._peers = peers
         self._keys = HubKeys(state_dir)
+        self._last_edit: tuple[Topology, object, EditedFile] | None = None
+        """A write follows its plan, and need not parse the file again."""
 
     def views(self) -> tuple[VpnClientView, ...]:
         """Return the clients whose hubs are on this host."""
@@ -118,6 +120,14 @@ class VpnService:
 
     def edit(self, stored: Stored, name: str, wanted: NewVpnClient | None) -> EditedFile:
         """Return the file with a client, or without it if `wanted` is None. Nothing is stored."""
+        question = stored.generation, name, wanted
+        last = self._last_edit
+        if last is None or last[0] is not stored.topology or last[1] != question:
+            last = stored.topology, question, self._edit(stored, name, wanted)
+            self._last_edit = last
+        return last[2]
+
+    def _edit(self, stored: Stored, name: str, wanted: NewVpnClient | None) -> EditedFile:
         before = self._files.view(stored.topology.name, stored.generation, upgrade_keys=True)
         if wanted is None:
             edits = edits_to_remove(stored.topology, name, before.text)
