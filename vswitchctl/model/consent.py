@@ -49,6 +49,7 @@ ASKED_FOR: Final = frozenset(
         "sflow-unencrypted",
         "unprotected-controller",
         "vm-limit-lost",
+        "vpn-port",
         # The change names the object that loses traffic or data.
         "audit-ends",
         "audit-record-lost",
@@ -75,6 +76,7 @@ ASKED_FOR: Final = frozenset(
         "node-migrated",
         "topologies-destroyed",
         "vm-name-ambiguous",
+        "vpn-keys-unchecked",
     }
 )
 
@@ -97,6 +99,7 @@ HARMLESS: Final = frozenset(
         "text-not-stored",
         "validation",
         "vm-mtu-too-large",
+        "vpn-key-left-out",
         "wireguard-failed",
         # The fault is already there. A change that would add it is refused outright.
         "assertion",
