@@ -15,8 +15,10 @@ const SIDES: PeerKind[] = ["any", "outside", "network", "portgroup", "group", "t
 function askAssertion(assertion: Entry): FileEdit[] {
   assertion.form.introduction = "vswitchctl refuses every later change that would break the assertion.";
   for (const key of ["from", "to"] as const) {
-    const { value, isChanged } = askPeer(assertion, key, SIDES);
+    const kinds: PeerKind[] = key === "to" ? [...SIDES, "other_tenants"] : SIDES;
+    const { value, isChanged } = askPeer(assertion, key, kinds);
     if (isChanged || !assertion.get(key)) assertion.set(key, value);
+    if (key === "to" && isChanged && value !== "other_tenants") assertion.drop("except_public");
   }
   askService(assertion);
   assertion.askDescription();

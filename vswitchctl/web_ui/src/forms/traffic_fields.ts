@@ -62,12 +62,13 @@ const KIND_LABELS: Record<PeerKind, string> = {
   portgroup: "Port group",
   group: "Group",
   tenant: "Tenant",
+  other_tenants: "Other tenants",
   interface: "VM or interface",
   cidr: "Address or subnet",
   dns: "DNS names",
 };
 
-/** Return the question for the name of a peer. The kinds "any" and "outside" have no name. */
+/** Return the question for the name of a peer. Kinds such as "any" and "outside" have no name. */
 function nameQuestion(subject: Subject, kind: PeerKind): Omit<Question, "label"> | undefined {
   const { topology, interfaces } = subject;
   switch (kind) {
@@ -90,11 +91,11 @@ function nameQuestion(subject: Subject, kind: PeerKind): Omit<Question, "label">
 
 function readPeer(stored: unknown): Peer {
   const [kind = "any", name] = Object.entries(stored ?? {}).find(([, value]) => value) ?? [];
-  return { kind: kind as PeerKind, name: kind === "outside" ? "" : asList(name).join(", ") };
+  return { kind: kind as PeerKind, name: name === true ? "" : asList(name).join(", ") };
 }
 
 function writePeer({ kind, name }: Peer): unknown {
-  if (kind === "any" || kind === "outside") return kind;
+  if (kind === "any" || kind === "outside" || kind === "other_tenants") return kind;
   return kind === "cidr" ? name : { [kind]: kind === "dns" ? splitList(name) : name };
 }
 

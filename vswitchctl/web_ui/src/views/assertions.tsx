@@ -19,6 +19,7 @@ function describeSide(side: Schemas["Selector"]): string {
   const [key, name] = Object.entries(side).find(([, value]) => value) ?? [];
   if (!key) return "anything";
   if (key === "outside") return "the outside";
+  if (key === "other_tenants") return "other tenants";
   return key === "cidr" ? String(name) : `${key} ${name}`;
 }
 
@@ -27,7 +28,7 @@ const describeService = ({ protocol = "any", ports = [] }: Schemas["Service"]) =
 
 function describeTraffic(row: Row): string {
   const exceptions = row.except?.length ? `, except ${row.except.map(describeService).join("; ")}` : "";
-  return describeService(row) + exceptions;
+  return describeService(row) + exceptions + (row.except_public ? ", except through public addresses" : "");
 }
 
 const COLUMNS: Column<Row>[] = [
