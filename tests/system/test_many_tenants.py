@@ -2,12 +2,25 @@
 
 import json
 
-from tests.support.samples.hosting import ISOLATED, hosting, server
+import pytest
+
+from tests.support.commands import run
+from tests.support.daemon.stack import destroy_all
+from tests.support.samples.hosting import ISOLATED, hosting
 
 
-def test_200_tenants_apply_with_one_assertion_that_refuses_a_shared_router(stack, tmp_path):
+@pytest.fixture
+def uplink(stack):
+    run("ip", "link", "add", "wan0", "up", "type", "veth", "peer", "name", "wan0-peer")
+    run("ip", "link", "set", "wan0-peer", "up")
+    run("ethtool", "-K", "wan0-peer", "tx", "off")
+    yield
+    destroy_all(stack)
+    run("ip", "link", "delete", "wan0")
+
+
+def test_200_tenants_apply_with_one_assertion_that_refuses_a_shared_router(stack, uplink, tmp_path):
     site = hosting(200) | {"expect": ISOLATED}
-    site["nodes"]["up"] = server("site", "wan", "203.0.112.1/23")
     file = tmp_path / "hosting.json"
     file.write_text(json.dumps(site, indent=1))
     stack.apply(file)
