@@ -64,21 +64,18 @@ def _check_firewall(host: str, entity: str, port: int) -> Iterator[WarningView]:
     if way is None:
         return
     address = next(iter(way.sources))
+    firewall = f"the firewall of host {host}"
     try:
         if ask(Admits(Entrance(min(way.devices), address, "udp", range(port, port + 1)))):
             return
-        code = "firewall-drops"
-        message = f"the firewall of host {host} drops the packets of VPN clients to UDP port {port}"
+        message = f"{firewall} drops the packets of VPN clients to UDP port {port}"
+        warning = WarningView(code="firewall-drops", message=message)
     except Unknown as error:
-        code = "firewall-unknown"
-        message = f"the firewall of host {host} may drop the packets to UDP port {port}: {error.message}"
-    yield WarningView(
-        code=code,
-        entity=entity,
-        message=message,
-        remedy=udp_port_remedy(port, address.version).describe(f"Run on host {host}"),
-        concern=concerning("vpn-port", port),
-    )
+        message = f"{firewall} may drop the packets to UDP port {port}: {error.message}"
+        warning = WarningView(code="firewall-unknown", message=message)
+    remedy = udp_port_remedy(port, address.version).describe(f"Run on host {host}")
+    concern = concerning("vpn-port", port)
+    yield warning.model_copy(update={"entity": entity, "remedy": remedy, "concern": concern})
 
 
 HOOKS = PlanHooks(refuse_on_host=refuse_on_host, host_warnings=describe_ports)
