@@ -56,7 +56,9 @@ class Draft:
 
     def make_addresses(self, network: str, host: int) -> list[str]:
         subnets = self.document["networks"][network]["subnets"]
-        return [subnet.replace("0/", f"{host}/") for subnet in subnets]
+        # In a divided subnet, the number of the host also selects its /64.
+        own = (subnet.replace("00::0/56", f"{host}::0/56") for subnet in subnets)
+        return [subnet.replace("0/", f"{host}/") for subnet in own]
 
     def add_routed_network(self, router: Document, name: str, tenant: str, subnets: list[str]) -> None:
         router["networks"].append(name)

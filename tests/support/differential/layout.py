@@ -1,7 +1,7 @@
 """Read from a random topology who has which address, without the help of the product."""
 
 from collections.abc import Iterator
-from ipaddress import ip_address, ip_network
+from ipaddress import ip_address, ip_interface, ip_network
 from typing import NamedTuple
 
 from tests.support.differential import addresses
@@ -58,7 +58,17 @@ def list_places(document: Document) -> list[Place]:
         places.append(Place(SECOND_NETWORK, addresses.SECOND_NEIGHBOUR))
     for name, interface in list_interfaces(document).items():
         places += (Place(name, text.partition("/")[0]) for text in interface["ip"])
+        places += (Place(name, address) for address in list_owned_addresses(interface))
     return places
+
+
+def list_owned_addresses(interface: Document) -> list[str]:
+    """Return an address in each subnet behind an interface, and one in its own prefix if that is odd."""
+    subnets = [ip_network(text) for text in interface.get("subnets", ())]
+    for text in interface["ip"]:
+        if text.endswith("/56") and int(ip_interface(text)) % 2:
+            subnets.append(ip_network(text.replace("/56", "/64"), strict=False))
+    return [str(subnet[5]) for subnet in subnets]
 
 
 def is_primary(document: Document, place: Place) -> bool:

@@ -62,7 +62,7 @@ def _find_uplink(document: Document, packet: Packet) -> str:
         if is_behind_host and entrance.address == packet.destination and entrance.has_port(packet.port):
             return f"{entrance.router}-exit"
     if packet.destination.startswith(f"{THROUGH_HOST.ipv6}:"):
-        return f"t{packet.destination.split(':')[3]}-exit"
+        return f"t{packet.destination.split(':')[3][0]}-exit"  # A divided subnet has further digits.
     return ""
 
 

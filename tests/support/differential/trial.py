@@ -12,14 +12,15 @@ from tests.support.differential.addresses import PORTS
 from tests.support.differential.assertion_answers import AssertionAnswers
 from tests.support.differential.changes import Version, list_changes
 from tests.support.differential.controller import wait_for_controller
-from tests.support.differential.draft import Document
+from tests.support.differential.draft import Document, list_interfaces
 from tests.support.differential.edits.policy import add_rule
 from tests.support.differential.generator import Generator
 from tests.support.differential.held_links import WeakPoint, held, name_link
 from tests.support.differential.history_answers import judge_last_period
 from tests.support.differential.interruptions import OpenConnections
-from tests.support.differential.layout import Place, list_places
+from tests.support.differential.layout import Place, list_owned_addresses, list_places
 from tests.support.differential.outside import forget_neighbours
+from tests.support.differential.owned_addresses import configure_owned_addresses
 from tests.support.differential.packets import Fates, Packet, Probed, list_packets, probe
 from tests.support.differential.plan_lines import judge_plan_lines
 from tests.support.differential.plan_sets import PlanSets
@@ -205,6 +206,7 @@ class Trial:
 
     def _apply(self, list_waiting: Callable[[Fates], set[Place]] = lambda _: set()) -> None:
         self._stack.apply(self._file, accept="lan-cut-off")  # A random ACL may be the first beside a LAN.
+        configure_owned_addresses(self._document)
         wait_for_controller(self._stack, self._document)
         forget_neighbours({place.namespace for place in list_places(self._document) if place.is_outside})
         self._answers = AssertionAnswers(self._document, self._protocol)
@@ -231,6 +233,12 @@ class Trial:
         # The number of traces must not change what the other steps choose.
         random = Random(self._random.random())
         chosen = choose_traces(document, packets, changed, probed.fates, random, self._traces_per_kind)
+        owned = {
+            one for interface in list_interfaces(document).values() for one in list_owned_addresses(interface)
+        }
+        self.tally.counts["traces with an owned subnet"] += sum(
+            packet.source.address in owned or packet.destination in owned for packet in chosen
+        )
         with self._stack.http() as http:
             judge_traces(http, document, self._protocol, chosen, probed, self.tally)
 
@@ -239,3 +247,4 @@ class Trial:
         file = self._file.with_stem("annex")
         file.write_text(json.dumps(document))
         self._stack.apply(file, accept="lan-cut-off")
+        configure_owned_addresses(document)

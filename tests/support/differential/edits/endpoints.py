@@ -1,6 +1,6 @@
 """Add, remove, move and renumber endpoints, and edit their routes and their interfaces."""
 
-from tests.support.differential.addresses import EXTERNAL_NAMESPACE, ROUTED_PREFIXES
+from tests.support.differential.addresses import CLIENTS, EXTERNAL_NAMESPACE, ROUTED_PREFIXES
 from tests.support.differential.draft import Draft, list_interfaces, toggle
 
 _HOSTS = range(11, 16)
@@ -30,7 +30,10 @@ def move_endpoint(draft: Draft) -> None:
 
 def renumber_endpoint(draft: Draft) -> None:
     _, interface = draft.choose_interface()
-    interface["network"] = draft.random.choice((interface["network"], draft.choose_routed_network()))
+    network = draft.random.choice((interface["network"], draft.choose_routed_network()))
+    if network != interface["network"] and "subnets" in interface:
+        del interface["subnets"][1:]  # The internet would send the IPv6 subnet to the former router.
+    interface["network"] = network
     interface["ip"] = draft.make_addresses(interface["network"], draft.random.choice(_HOSTS))
 
 
@@ -44,9 +47,38 @@ def toggle_second_address(draft: Draft) -> None:
 
 
 def toggle_subnets(draft: Draft) -> None:
-    """Put a subnet behind an endpoint, or take it away. Endpoints of two tenants may get the same one."""
+    """Put subnets behind an endpoint, or take them away. Endpoints of two tenants may get the same ones."""
     _, interface = draft.choose_interface()
-    toggle(interface, "subnets", [f"172.20.{draft.random.randrange(3)}.0/24"])
+    number = draft.random.randrange(3)
+    subnets = [f"172.20.{number}.0/24"]
+    own = draft.document["networks"][interface["network"]]["subnets"][-1]
+    if own.startswith("fd00:"):
+        subnets.append(f"fd20:{number + 1}::/64")
+    elif ":" in own:  # The internet routes the same /48, and the next digit is the number of the router.
+        *site, router = own.split(":")[:4]
+        subnets.append(f"{':'.join(site)}:{router[0]}00{number}::/64")
+    toggle(interface, "subnets", subnets)
+
+
+def divide_network(draft: Draft) -> None:
+    """Replace a routed /64 with a /56, of which each endpoint has a /64 for itself."""
+    routed = [name for router in draft.document["routers"].values() for name in router["networks"]]
+    networks = draft.document["networks"]
+    whole = [name for name in routed if networks[name]["subnets"][-1].endswith("/64")]
+    if not whole:
+        return
+    name = draft.random.choice(whole)
+    network = networks[name]
+    # The last group of the /64 is the number of its router.
+    start, _, number = network["subnets"][-1].removesuffix("::0/64").rpartition(":")
+    first = f"{start}:{number}00" if start != "fd00" else f"fd00:{number}:0:100"
+    network["subnets"][-1] = f"{first}::0/56"
+    network["gateway"][-1] = f"{first}::1"
+    network["dhcp"] = {"resolvers": [CLIENTS[0]]}  # `remove_names` would delete one without resolvers.
+    for interface in list_interfaces(draft.document).values():
+        if interface["network"] == name:
+            host = interface["ip"][0].rpartition(".")[2].partition("/")[0]
+            interface["ip"][1] = draft.make_addresses(name, int(host))[1]
 
 
 def toggle_endpoint_route(draft: Draft) -> None:
@@ -84,6 +116,7 @@ WEIGHTS = {
     renumber_endpoint: 4,
     toggle_second_address: 2,
     toggle_subnets: 4,
+    divide_network: 4,
     toggle_endpoint_route: 3,
     toggle_default_route: 3,
     toggle_trunk: 1,
