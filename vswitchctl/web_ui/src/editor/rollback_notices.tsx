@@ -1,4 +1,4 @@
-/** Report each rollback until the user dismisses it. The history has them all, whoever has caused them. */
+/** Report each rollback until the user dismisses it. The history also has those of other people. */
 
 import { signal } from "@preact/signals";
 import { useEffect } from "preact/hooks";
