@@ -1,20 +1,16 @@
 """A merge of two edits of a file has exactly both edits, or shows a conflict."""
 
-import json
-import os
 import re
-import subprocess
 from copy import deepcopy
 from random import Random
 
 import pytest
 import yaml
 
-from tests.support.paths import ROOT
+from tests.support.web_ui_modules import run_program
 
 pytestmark = pytest.mark.ci  # The test needs the npm packages of the web UI.
 
-PACKAGES = ROOT / "build/page/node_modules"
 PROGRAM = """
 import { mergeTexts } from "./vswitchctl/web_ui/src/editor/merge";
 const cases = JSON.parse(require("node:fs").readFileSync(0, "utf8"));
@@ -25,12 +21,7 @@ KEYS = ("routes", "description", "acls", "qos")
 
 
 def merge(cases, tmp_path):
-    bundle = [PACKAGES / ".bin/esbuild", "--bundle", "--platform=node", f"--outfile={tmp_path}/merge.cjs"]
-    env = os.environ | {"NODE_PATH": str(PACKAGES)}
-    subprocess.run(bundle, input=PROGRAM, text=True, cwd=ROOT, env=env, check=True, capture_output=True)
-    return json.loads(
-        subprocess.check_output(["node", tmp_path / "merge.cjs"], input=json.dumps(cases).encode())
-    )
+    return run_program(PROGRAM, cases, tmp_path)
 
 
 def write(site):

@@ -1,7 +1,7 @@
 /** The form that allows a blocked packet with a rule at the place where its fate is decided. */
 
 import type { FileEdit } from "../editor/files";
-import { valueAt } from "../editor/yaml_values";
+import { asList, valueAt } from "../editor/yaml_values";
 import {
   type Direction,
   describeRule,
@@ -12,8 +12,9 @@ import {
   rulesOf,
   warnOfSharing,
 } from "./acl_facts";
-import { Entry, type Form, type FormFunction } from "./form";
-import { addressesOf, hasNamesake, namesOf, type Nic, referenceTo, unusedName } from "./names";
+import { freeAddressOf } from "./fixed_address";
+import { Entry, type Form, type FormFunction, type Subject } from "./form";
+import { addressesOf, hasNamesake, listSome, namesOf, type Nic, referenceTo, unusedName } from "./names";
 import { askMatch } from "./rules";
 import type { Observed, Peer } from "./traffic_fields";
 
@@ -49,19 +50,37 @@ function askAcl(form: Form, nic: Nic, direction: Direction): string {
   return form.ask("acl", { label: "ACL", choices, initial });
 }
 
+/** List the ACLs and assertions that name a port group. They do not cover a VM that the file declares. */
+function listReferences({ topology }: Subject, group: string): string[] {
+  const namesGroup = (items: unknown) =>
+    asList(items).some((item) => ["from", "to"].some((side) => valueAt(item, [side, "portgroup"]) === group));
+  const acls = namesOf(topology.acls).filter((acl) => namesGroup(valueAt(topology, ["acls", acl])));
+  const isAsserted = ["never", "always"].some((kind) => namesGroup(valueAt(topology, ["expect", kind])));
+  return [...acls.map((acl) => `ACL ${acl}`), ...(isAsserted ? ["an assertion"] : [])];
+}
+
 /** Offer a new ACL for this interface alone if `acl` is shared, and return its name if the user wants it. */
-function askOwnAcl(form: Form, nic: Nic, acl: string): string {
+function askOwnAcl(form: Form, nic: Nic, acl: string, isLast: boolean): string {
   if (!isShared(form.subject, acl)) return "";
+  const group = `${nic.network}/${nic.portgroup}`;
+  const references = nic.portgroup ? listReferences(form.subject, group) : [];
+  if (references.length) {
+    form.warnings.push(
+      `To allow it only at ${nic.node}, that VM would have to leave port group ${group}, ` +
+        `which is named by ${listSome(references)}.`,
+    );
+    return "";
+  }
   const name = unusedName(`${nic.node}-own`, namesOf(form.subject.topology.acls));
-  const hint = `The rule goes into the new ACL ${name}, which is checked before ACL ${acl}.`;
+  const hint = `The rule goes into the new ACL ${name}, which is checked ${isLast ? "after" : "before"} ACL ${acl}.`;
   return form.ask("own", { label: `Allow it only at ${nic.node}`, control: "checkbox", hint }) && name;
 }
 
 /** Only a declared NIC can have ACLs of its own, so a joined one is declared with its port group's settings. */
-function giveAcls(form: Form, nic: Nic, acls: string[]): FileEdit {
+function giveAcls(form: Form, nic: Nic, acls: string[]): FileEdit[] {
   const device = nic.name.slice(nic.node.length + 1);
   if (!nic.portgroup)
-    return { op: "set", path: ["nodes", nic.node, "interfaces", device, "acls"], value: acls };
+    return [{ op: "set", path: ["nodes", nic.node, "interfaces", device, "acls"], value: acls }];
   const { topology, written } = form.subject;
   const group = valueAt(written, ["networks", nic.network, "portgroups", nic.portgroup]) as object;
   const ip = nic.addresses.length ? nic.addresses : undefined;
@@ -69,10 +88,10 @@ function giveAcls(form: Form, nic: Nic, acls: string[]): FileEdit {
   const tenant = namesOf(topology.tenants).length > 1 ? nic.tenant : undefined;
   form.warnings.push(
     `The file now declares VM ${nic.domain} with the settings of port group ${nic.portgroup}. ` +
-      "Later changes of that group's settings, and rules that name the group, no longer cover this VM.",
+      "Later changes of that group's settings, and new rules that name the group, do not cover this VM.",
   );
   const value = { kind: "vm", domain: nic.domain, tenant, bridge: nic.linked_to, interfaces };
-  return { op: "add", path: ["nodes", nic.node], value };
+  return [...freeAddressOf(form, nic), { op: "add", path: ["nodes", nic.node], value }];
 }
 
 export const allowTraffic =
@@ -91,7 +110,7 @@ export const allowTraffic =
     )
       throw new Error(`ACL ${acl} has changed since the packet was blocked. Trace the packet again.`);
 
-    const ownAcl = askOwnAcl(form, nic, acl);
+    const ownAcl = askOwnAcl(form, nic, acl, !blocker);
     const rule = new Entry(form, ownAcl ? ["acls", ownAcl, 0] : ["acls", acl, rules.length]);
     rule.set("direction", direction);
     rule.set("action", "allow");
@@ -117,8 +136,9 @@ export const allowTraffic =
         `The new rule overrides “${describeRule(blocker)}”, which blocks this traffic in particular.`,
       );
     if (ownAcl) {
-      const acls = nic.acls.toSpliced(nic.acls.indexOf(acl), 0, ownAcl);
-      return [{ op: "add", path: ["acls", ownAcl], value: [rule.value] }, giveAcls(form, nic, acls)];
+      // Without a blocking rule, the exception comes last, so that it overrides no denial.
+      const acls = nic.acls.toSpliced(blocker ? nic.acls.indexOf(acl) : nic.acls.length, 0, ownAcl);
+      return [{ op: "add", path: ["acls", ownAcl], value: [rule.value] }, ...giveAcls(form, nic, acls)];
     }
     warnOfSharing(form, acl, nic.name);
     return rule.edits();

@@ -53,6 +53,12 @@ function entryOf({ subject }: Form, nic: Nic): string {
   return hasEntry || !subject.interfaces.some(isSibling) ? nic.domain : withMac;
 }
 
+/** Remove the NIC's entry from the network's `addresses`, if it has one. A declared NIC must have none. */
+export function freeAddressOf(form: Form, nic: Nic): FileEdit[] {
+  const path = ["networks", nic.network, "addresses", entryOf(form, nic)];
+  return valueAt(form.subject.written, path) === undefined ? [] : [{ op: "remove", path }];
+}
+
 function assignByName(form: Form, nic: Nic): FileEdit[] {
   if (hasNamesake(form.subject, nic))
     throw new Error(
