@@ -111,3 +111,25 @@ def test_the_dns_service_has_a_route_back_to_each_subnet_and_to_no_other():
 def test_a_subnet_needs_one_owner_and_a_way_to_it(old, new, message):
     errors = load_text(SITE.replace(old, new)).errors
     assert [error for error in errors if message in error.message], errors
+
+
+LAN = """\
+name: home
+networks:
+  lan: {subnets: 192.168.1.0/24}
+nodes:
+  br0: {kind: bridge}
+  wire: {kind: uplink, bridge: br0, interface: eth1, network: lan}
+  node1: {kind: namespace, bridge: br0, interfaces: {eth0: {network: lan, ip: 192.168.1.7/24,
+    subnets: 10.244.1.0/24}}}
+"""
+
+
+@pytest.mark.parametrize("ends", ["from: {cidr: INNER}, to: OUTER", "from: OUTER, to: {cidr: INNER}"])
+def test_a_lan_with_another_router_may_lack_the_route_to_a_subnet(ends):
+    claim = f"expect: {{always: [{{{ends.replace('OUTER', '{cidr: 192.168.1.50}')}}}]}}"
+    assert not load_text(LAN + claim.replace("INNER", "192.168.1.7")).errors
+    topology = load_text(LAN + claim.replace("INNER", "10.244.1.0/24")).require()
+    (outcome,) = decide_assertions(topology).values()
+    assert outcome.status == "undecided"
+    assert "route" in outcome.summary
