@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -9,10 +10,12 @@ import pytest
 from tests.support.commands import run
 from tests.support.daemon.stack import Stack
 from tests.support.daemon.traces import traced
+from tests.support.database.clients import Client
 from tests.support.scenarios.rented_server import FAR6, HOST, HOST4, HOST6, PROVIDER, ask, provider, serving
 from tests.support.traffic.frames import socket_in
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE, until
 from vswitchctl.runtime.time_scale import scaled
+from vswitchctl.topology.load import load_text
 
 DENIED = "2001:db8:ffff::7"
 WEB = "fd00:1::9"
@@ -110,7 +113,9 @@ def test_assertions_know_the_forward(stack: Stack, file: Path) -> None:
         assert "is broken" in " ".join(stack.call("validate", str(file)).stderr.split())
 
 
-def test_deleting_the_forward_ends_its_connections_as_planned(stack: Stack, file: Path) -> None:
+@contextmanager
+def connected(stack: Stack, file: Path) -> Iterator[tuple[socket.socket, socket.socket]]:
+    """Forward a port to port 81, and yield the client's and the server's end of a connection."""
     file.write_text(SITE.replace("web1:80", "web1:81"))
     stack.apply(file)
     with (
@@ -122,10 +127,36 @@ def test_deleting_the_forward_ends_its_connections_as_planned(stack: Stack, file
         client.settimeout(scaled(10))
         client.bind((FAR6, 0))
         client.connect((HOST6, 8086))
+        accepted, _ = server.accept()
+        with accepted:
+            accepted.settimeout(scaled(10))
+            yield client, accepted
+
+
+def test_deleting_the_forward_ends_its_connections_as_planned(stack: Stack, file: Path) -> None:
+    with connected(stack, file) as (client, _):
         file.write_text(SITE.replace(FORWARD, "").replace("web1:80", "web1:81"))
         plan = " ".join(stack.call("plan", str(file)).stdout.split())
         assert f"cuts 1 open connection from {FAR6} to web1:81" in plan, plan
         stack.apply(file)
+        client.send(b"still there?")
+        with pytest.raises(ConnectionResetError):
+            client.recv(1)
+
+
+def test_a_restart_ends_only_the_connections_of_a_forward_deleted_meanwhile(stack: Stack, file: Path) -> None:
+    def restart_with(text: str) -> None:
+        stack.kill_daemon()
+        with closing(Client(f"unix:{stack.run_dir}/intent.sock", timeout=PATIENCE)) as database:
+            database.write(load_text(text).require(), {})  # The daemon of another host does this.
+        stack.cli("up")
+        until(lambda: stack.in_sync("shop"), "the daemon has caught up")
+
+    with connected(stack, file) as (client, server):
+        restart_with(file.read_text().replace("8084", "8085"))
+        server.send(b"!")  # Unlike a packet of the client, this could not restore a deleted entry.
+        assert client.recv(1) == b"!"
+        restart_with(file.read_text().replace(FORWARD.replace("web1:80", "web1:81"), ""))
         client.send(b"still there?")
         with pytest.raises(ConnectionResetError):
             client.recv(1)

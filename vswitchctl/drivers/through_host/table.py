@@ -129,7 +129,7 @@ class Table:
         self.contents = ""  # If a step below fails, the next call loads the table again.
         _nft("-f", "-", script=f"{_deletion(self.name)}table inet {self.name} {{\n{contents}\n}}\n")
         generation = read_generation()
-        listing = _list_table(self.name)
+        listing = list_table(self.name)
         if not listing:  # A firewall has just flushed the ruleset, so `is_intact` asks for another load.
             self._listing = ""
             return True
@@ -143,13 +143,13 @@ class Table:
         generation = read_generation()
         if generation == self.generation:
             return True
-        if not self._listing or _list_table(self.name) != self._listing:
+        if not self._listing or list_table(self.name) != self._listing:
             return False
         self.generation = generation  # Only other tables have changed.
         return True
 
 
-def _list_table(name: str) -> str:
+def list_table(name: str) -> str:
     """Return what nft prints for the table, or '' if it does not exist."""
     try:
         return _nft("--stateless", "--terse", "list", "table", "inet", name) if table_exists(name) else ""

@@ -1,11 +1,12 @@
 """Write the nftables rules of an exit host. `features/through_host/__init__.py` explains them."""
 
+import re
 import socket
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import reduce
-from ipaddress import collapse_addresses, ip_network
+from ipaddress import IPv6Address, collapse_addresses, ip_network
 from typing import Final, NamedTuple
 
 from vswitchctl.drivers.netlink.message import EXIT
@@ -44,6 +45,18 @@ class Ipv6Forward(NamedTuple):
     def has_translated(self, original: Direction, reply: Direction) -> bool:
         inner = self.target.ip, self.target.port or original.port
         return self.takes(original) and (reply.source, reply.source_port) == inner
+
+
+_LISTED_FORWARD: Final = re.compile(
+    r"ip6 daddr (\S+) (\w+) dport ([\d-]+) dnat ip6 to \[?([\da-f:.]+)(?:\]:(\d+))?"
+)
+
+
+def read_ipv6_forwards(listing: str) -> Iterator[Ipv6Forward]:
+    """Yield the forwards in what nft prints for the table, which does not name their endpoints."""
+    for address, protocol, ports, target, port in _LISTED_FORWARD.findall(listing):
+        inside = Inside("", int(IPv6Address(target)), int(port or 0), version=6)
+        yield Ipv6Forward(Ipv6Port(protocol, ports, IPv6Address(address)), inside)
 
 
 def probe_counter(device: str, version: int) -> str:
