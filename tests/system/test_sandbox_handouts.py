@@ -199,3 +199,25 @@ def test_frr_learns_a_route_although_the_servers_configuration_is_secret(user: U
     printed = user.in_sandbox(f"{OSPF}\ncat /run/host/etc/frr/daemons || true")
     assert "Full" in printed
     assert "daemons: Permission denied" in printed
+
+
+def test_the_frr_of_one_student_does_not_trouble_another(tmp_path: Path) -> None:
+    for number in range(2):
+        printed = User(tmp_path / f"home{number}", number).in_sandbox("/usr/lib/frr/frrinit.sh start")
+        assert "Started watchfrr" in printed
+        assert "Permission denied" not in printed
+
+
+def test_hosts_inherit_the_settings_that_a_handout_makes_before_it_starts_mininet(user: User) -> None:
+    settings = {
+        "tcp_congestion_control": "reno",
+        "tcp_rmem": "4096 50000 700000",
+        "tcp_wmem": "4096 60000 800000",
+        "ip_forward": "1",
+        "conf.all.rp_filter": "1",
+        "conf.default.rp_filter": "1",
+    }
+    assignments = " ".join(f"net.ipv4.{name}='{value}'" for name, value in settings.items())
+    user.save("post", "".join(f"h1 sysctl -n net.ipv4.{name} >>inherited\n" for name in settings))
+    user.in_sandbox(f"sudo sysctl -w {assignments}; sudo mn --post post --test none")
+    assert (user.home / "inherited").read_text().expandtabs(1).splitlines() == list(settings.values())

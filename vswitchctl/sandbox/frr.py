@@ -1,10 +1,14 @@
 """Give a sandbox the files that FRR has after its installation, if the server's are not readable."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from vswitchctl.drivers.syscalls import mount
+
 _CONFIGURATION: Final = Path("/etc/frr")
 _PROGRAMS: Final = Path("/usr/lib/frr")
+_LOG_BUFFERS: Final = Path("/var/tmp/frr")  # noqa: S108 - FRR has this path built in.
 
 
 def prepare_frr() -> None:
@@ -12,6 +16,7 @@ def prepare_frr() -> None:
     if not _CONFIGURATION.is_dir() or _CONFIGURATION.is_mount() or not _PROGRAMS.is_dir():
         return
     Path("/run/frr").mkdir()
+    _cover_log_buffers()
     texts = {
         "daemons": _list_daemons(),
         "frr.conf": "log syslog informational\n",
@@ -21,6 +26,14 @@ def prepare_frr() -> None:
         file = _CONFIGURATION / name
         if not file.exists(follow_symlinks=False):
             file.write_text(text)
+
+
+def _cover_log_buffers() -> None:
+    """FRR closes this directory to other users, so only the first sandbox on a server could use it."""
+    with suppress(OSError):  # FRR runs without the directory, and warns.
+        _LOG_BUFFERS.mkdir(exist_ok=True)
+        if not _LOG_BUFFERS.is_symlink():
+            mount("tmpfs", str(_LOG_BUFFERS), "tmpfs", "mode=755")
 
 
 def _list_daemons() -> str:

@@ -12,6 +12,7 @@ not survive the login shell of tmux.
 - `iperf`: The server reports a rate for Mininet's empty test connection, without which `iperf` at the prompt
   never returns on Debian 12.
 - `cgset` and the other programs for cgroups: They let `CPULimitedHost` start, and warn of its limits.
+- `mnexec`: A new host inherits the sandbox's settings, such as the congestion control, and not the server's.
 - `xhost`: It ignores Mininet's request to open the display to root.
 - `controller`, `python`: If the host lacks them, they run `ovs-testcontroller` and `python3`. The first is a
   link, so its process has the name that `mn -c` kills.
