@@ -108,3 +108,11 @@ def test_a_last_rule_stays_in_its_acl_when_another_acl_follows(tmp_path) -> None
     assert merge([[base, base + rule, base + other], [base, base + other, base + rule]], tmp_path) == 2 * [
         base + rule + other
     ]
+
+
+def test_a_denial_and_a_permission_at_one_place_conflict(tmp_path) -> None:
+    base = "acls:\n  web:\n    - {action: allow, ports: 8080}\n"
+    denial = "    - {action: deny, ports: 22}\n"
+    permission = "    - {action: allow, ports: 1-1000}\n"
+    (merged,) = merge([[base, base + denial, base + permission]], tmp_path)
+    assert CONFLICT.search(merged).groups() == (denial, permission)

@@ -77,6 +77,12 @@ function fingerprint(data: unknown): string {
   return JSON.stringify(data, (_, value) => (isMapping(value) ? Object.fromEntries(sorted(value)) : value));
 }
 
+/** The first rule that matches decides, so only the user can order new rules with different actions. */
+function needsOrder({ conflict }: Region): boolean {
+  const items = [...(conflict?.a ?? []), ...(conflict?.b ?? [])];
+  return new Set(items.map((item) => JSON.parse(item)?.action)).size > 1;
+}
+
 /** Return the data with both edits, or throw an error. A missing value is undefined. */
 function addEdits(base: unknown, mine: unknown, theirs: unknown): unknown {
   const [original, my, their] = [base, mine, theirs].map(fingerprint);
@@ -88,7 +94,7 @@ function addEdits(base: unknown, mine: unknown, theirs: unknown): unknown {
   }
   if (Array.isArray(base) && Array.isArray(mine) && Array.isArray(theirs)) {
     const regions = diff3Merge(mine.map(fingerprint), base.map(fingerprint), theirs.map(fingerprint));
-    const items = regions.map(joinInsertions).map(({ ok }) => ok);
+    const items = regions.map((region) => (needsOrder(region) ? region : joinInsertions(region)).ok);
     if (items.every(Boolean)) return items.flat().map((item) => JSON.parse(item!));
   }
   throw new Error("both edits change one value");

@@ -6,6 +6,7 @@ import { api, body, type Schemas } from "../api/client";
 import { asSentence, formatTime } from "../format";
 import { topologies } from "../state/inventory";
 import { revision, useQuery } from "../state/resource";
+import { isOperator } from "../state/session";
 import { Dismissible } from "./feedback";
 
 type Change = Schemas["GenerationView"];
@@ -61,7 +62,7 @@ export function RollbackNotices() {
         <Dismissible
           key={idOf(change)}
           tone="warn"
-          text={`${describe(change)} History has the undone text.`}
+          text={describe(change) + (isOperator.value ? " History has the undone text." : "")}
           onDismiss={() => dismissRollback(change)}
         />
       ))}
