@@ -13,10 +13,11 @@ from tests.support.browser_forms import change_with_form, fill_form, finish_dele
 from tests.support.daemon.web_ui import page_of, run_script
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, start_network
+from tests.support.vms.lone_host import LAN, request_lease
 from tests.support.waiting import until
 from tests.support.web_ui_map import show_path
-from tests.vm.test_web_ui_forms import LAN, MAC, request_lease
 
+MAC = "52:54:00:aa:00:01"
 TRANSIT = "198.1"
 """The addresses of transit networks are in 198.18.0.0/15."""
 

@@ -25,20 +25,12 @@ from tests.support.scenarios.everyday_tasks import ECHO_PORT, WITH_VMS, Office, 
 from tests.support.vms.console import Console
 from tests.support.vms.hypervisor import Hypervisor, HypervisorStack, Nic
 from tests.support.vms.libvirt_networks import NAT, start_network
+from tests.support.vms.lone_host import LAN, request_lease
 from tests.support.waiting import until
 from tests.support.web_ui_map import show_path
 
 MAC = "52:54:00:aa:00:01"
 LIBVIRT_LINE = "    libvirt: true\n"
-LAN = """
-ip netns add lan
-ip link add nic0 up type veth peer name eth0 netns lan
-ip -n lan link set eth0 up
-ip -n lan address add 192.0.2.1/24 dev eth0
-ip netns exec lan ethtool -K eth0 tx off
-ip address add 192.0.2.20/24 dev nic0
-ip route add default via 192.0.2.1
-"""
 
 
 @pytest.fixture
@@ -56,14 +48,6 @@ def office(host: Hypervisor, stack: HypervisorStack, browser: Browser, vm: Conso
     with page_of(browser, stack) as page:
         run = partial(run_script, stack, prefix=host.prefix)
         yield Office(page, WITH_VMS, run, host.machine.path("/run/netns"), "web/web1")
-
-
-def request_lease(vm: Console) -> str:
-    _, output = vm.run(
-        "ip address flush eth0; ip link set eth0 up; udhcpc -i eth0 -n -q -t 60 -T 1 -s /lease"
-    )
-    (address,) = re.findall(r"lease of ([\d.]+) obtained", output)
-    return str(address)
 
 
 def test_forms_lead_from_an_empty_site_to_a_reachable_vm(
