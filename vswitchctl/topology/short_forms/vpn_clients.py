@@ -1,7 +1,8 @@
 """Give each `wireguard` node its interface, its link, and the ACL that applies unless it names others."""
 
-from collections.abc import Iterator
-from typing import Any, Final
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
 
 from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.document.vpn import DEVICE
@@ -16,6 +17,16 @@ from vswitchctl.topology.similar_names import list_some
 INTERFACE_KEYS: Final = ("network", "ip", "subnets", "acls", "qos", "mtu")
 """The keys of the interface that may stand in the node itself."""
 
+_EXIT_KEYS: Final = ("through_host", "outside", "routes", "connects")
+"""The keys with which a router passes packets beyond its tenant's networks."""
+
+
+class _User(NamedTuple):
+    """A client that has the default ACL. Its network has not been validated yet."""
+
+    network: object
+    origin: Origin
+
 
 def _clients(expansion: Expansion) -> list[tuple[str, MarkedDict]]:
     return [(name, node) for name, node in expansion.entries("nodes") if node.get("kind") == "wireguard"]
@@ -26,6 +37,7 @@ def expand_vpn_clients(expansion: Expansion, *, partial: bool) -> None:
 
     A fragment (`partial=True`) cannot add an ACL to its topology, so the default one must exist there.
     """
+    users = defaultdict[str, list[_User]](list)
     for name, node in _clients(expansion):
         place = expansion.data["nodes"].places[name]
         interfaces = node.get("interfaces") or MarkedDict(place)
@@ -51,12 +63,14 @@ def expand_vpn_clients(expansion: Expansion, *, partial: bool) -> None:
             if not interface.get("acls"):
                 interface.put("acls", default_acl(tenant), place)
             if not partial and default_acl(tenant) in as_list(interface["acls"]):
-                _define_acl(expansion, tenant, Origin(("nodes", name), place))
+                users[tenant].append(_User(interface.get("network"), Origin(("nodes", name), place)))
         expanded.put("interfaces", copy_of(interfaces), node.places.get("interfaces", place))
         expanded["interfaces"].put(DEVICE, interface, interfaces.places.get(DEVICE, place))
         if not written:
             expansion.origins["nodes", name, "interfaces", DEVICE] = ("nodes", name)
         expansion.replace("nodes", name, expanded)
+    for tenant, of_tenant in users.items():
+        _define_acl(expansion, tenant, of_tenant)
 
 
 def shorten_client(node: dict[str, Any], written_interfaces: dict[str, Any]) -> None:
@@ -72,16 +86,17 @@ def shorten_client(node: dict[str, Any], written_interfaces: dict[str, Any]) -> 
         node.pop("interfaces", None)
 
 
-def _define_acl(expansion: Expansion, tenant: str, origin: Origin) -> None:
+def _define_acl(expansion: Expansion, tenant: str, users: Sequence[_User]) -> None:
     """Add the default ACL of a tenant's clients, unless the file defines it."""
     name = default_acl(tenant)
     data = expansion.data
     written = data.get("acls")
     if not isinstance(written, MarkedDict | None) or name in (written or ()):
         return
-    rules: list[dict[str, Any]] = [
-        {"direction": "out", "action": "allow", "to": peer} for peer in _peers_of(expansion, tenant)
-    ]
+    origin = users[0].origin
+    peers = list(_peers_of(expansion, tenant, [user.network for user in users]))
+    _refuse_detours(expansion, name, users, [peer["network"] for peer in peers if "network" in peer])
+    rules: list[dict[str, Any]] = [{"direction": "out", "action": "allow", "to": peer} for peer in peers]
     rules.append({"direction": "out", "action": "deny", "description": "A client stays in its tenant."})
     rules.append({"direction": "in", "action": "deny", "description": "A client receives only replies."})
     acls = MarkedDict(origin.place) if written is None else copy_of(written)
@@ -90,9 +105,33 @@ def _define_acl(expansion: Expansion, tenant: str, origin: Origin) -> None:
     expansion.origins["acls", name] = origin.path
 
 
-def _peers_of(expansion: Expansion, tenant: str) -> Iterator[dict[str, str]]:
-    """Yield the peers that stand for a tenant's inside networks."""
+def _refuse_detours(expansion: Expansion, acl: str, users: Sequence[_User], allowed: Sequence[str]) -> None:
+    """Refuse an ACL that allows a network for one client, whose addresses another would reach outside."""
+    for name, router in expansion.entries("routers"):
+        networks = as_list(router.get("networks"))
+        user = next((user for user in users if user.network in networks), None)
+        foreign = [network for network in allowed if network not in networks]
+        if user is not None and foreign and any(router.get(key) for key in _EXIT_KEYS):
+            message = (
+                f"the ACL '{acl}' allows {list_some(foreign)} for other clients, and router '{name}' could "
+                "send this client's packets for those addresses out of the tenant"
+            )
+            remedy = f"give the clients of one of these networks ACLs of their own, without '{acl}'"
+            expansion.report(user.origin, message, remedy)
+
+
+def _peers_of(expansion: Expansion, tenant: str, own: Sequence[object]) -> Iterator[dict[str, str]]:
+    """Yield the peers for the inside networks of a tenant that its clients reach from their `own` ones.
+
+    A rule matches a network by its addresses. For a router that lacks the network, these lie outside, or in
+    another tenant.
+    """
     routers = [router for _, router in expansion.entries("routers")]
+    reached = list(own)
+    for router in routers:
+        networks = as_list(router.get("networks"))
+        if any(network in own for network in networks):
+            reached += networks
     inner = [name for router in routers for name in as_list(router.get("networks"))]
     outer = [router.get("outside") for router in routers]
     for name, network in expansion.entries("networks"):
@@ -103,7 +142,7 @@ def _peers_of(expansion: Expansion, tenant: str) -> Iterator[dict[str, str]]:
             groups = network.get("portgroups")
             for group in dict.fromkeys(("default", *(groups if isinstance(groups, MarkedDict) else ()))):
                 yield {"portgroup": f"{name}/{group}"}
-        elif network.get("subnets"):
+        elif network.get("subnets") and name in reached:
             yield {"network": name}
 
 

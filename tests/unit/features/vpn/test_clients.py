@@ -55,6 +55,15 @@ def test_a_client_without_acls_reaches_only_its_tenant_and_not_the_host(text):
     ]
 
 
+@pytest.mark.parametrize(("routed", "is_allowed"), [("vms", False), ("[vms, lab]", True)])
+def test_the_default_acl_has_no_network_whose_addresses_the_router_would_seek_outside(routed, is_allowed):
+    gateway = ", gateway: 192.168.1.1" if is_allowed else ""
+    lab = f"  lab: {{tenant: red, subnets: 192.168.1.0/24{gateway}}}\nrouters:"
+    text = SITE.replace("routers:", lab).replace("networks: vms,", f"networks: {routed},")
+    peers = [rule.peer.named for rule in load(text).require().acls["vpn-red"]]
+    assert ({"network": "lab"} in peers) == is_allowed
+
+
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -67,6 +76,11 @@ def test_a_client_without_acls_reaches_only_its_tenant_and_not_the_host(text):
         (SITE.replace("[red, blue]", "{red: {vpn: {host: hv9}}, blue: {}}"), "hv9"),
         (SITE + f'  bob: {{kind: wireguard, tenant: red, network: vms, key: "{KEY}"}}', "has the same key"),
         (SITE + "  bob: {kind: wireguard, tenant: blue, network: blue}", "already uses UDP port 51820"),
+        (
+            SITE.replace("blue: {tenant: blue", "lab: {tenant: red")
+            + "  bob: {kind: wireguard, tenant: red, network: lab}",
+            "allows lab for other clients",
+        ),
         (with_keys("bridge: plain") + "  plain: {kind: linux-bridge, network: vms}", "Open vSwitch bridge"),
     ],
 )
