@@ -4,6 +4,7 @@ import json
 import socket
 import sys
 import tarfile
+from base64 import b64decode
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import product
@@ -17,7 +18,7 @@ from tests.support.scenarios.vpn import HOST_ADDRESS, Internet, addresses_in, in
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 from vswitchctl.client import Client
-from vswitchctl.pki.wireguard_keys import generate_pair
+from vswitchctl.pki.wireguard_keys import generate_pair, pair_of
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.queries.vpn import hub_name
 
@@ -270,6 +271,19 @@ def test_a_removed_key_stays_out(stack: Stack, net: Internet, tmp_path: Path) ->
     until_connects(laptop, "vm1", VM1[0])
 
 
+def test_the_timer_of_a_restored_change_revives_no_key(stack: Stack, net: Internet, tmp_path: Path) -> None:
+    add(stack, "alice")
+    add(stack, "bob")
+    keys = keys_of(stack)
+    apply_edited(stack, tmp_path, keys["alice"], generate_pair().public, "--confirm", str(int(scaled(6))))
+    stack.cli("db", "backup", str(tmp_path / "backup"))
+    stack.cli("confirm", "vp")
+    keys = keys_of(stack)
+    stack.cli("db", "restore", str(tmp_path / "backup"), "--yes")
+    until(lambda: stack.get("/topologies/vp/history")[-1]["by_timer"], "the timer rolls the change back")
+    assert keys_of(stack) == keys
+
+
 def test_the_key_of_the_hub_lasts_and_stays_secret(stack: Stack, net: Internet, tmp_path: Path) -> None:
     config = add(stack, "alice")
     laptop = net.connect("laptop", config)
@@ -302,7 +316,13 @@ def test_the_key_of_the_hub_lasts_and_stays_secret(stack: Stack, net: Internet, 
     stack.cli("status")
     new_key = stack.json("vpn", "new-key", "--tenant", "red", "--yes")["key"]
     assert new_key in stack.cli("vpn", "config", "alice")
-    until(lambda: not arrives(laptop, "vm1", VM1[0]), "the hub uses its new key")
+    until(lambda: new_key in inside("wg", "show", HUB, "public-key", namespace=HUB), "the hub has its key")
+    stack.cli("status")
+    # A session that the hub has kept would carry the laptop's packets for up to three minutes.
+    assert not arrives(laptop, "vm1", VM1[0])
+    inside("ip", "link", "del", f"wg{laptop}", namespace=laptop)
+    phone = net.connect("phone", config.replace(pair_of(b64decode(hub_key)).public, new_key))
+    until_connects(phone, "vm1", VM1[0])
 
 
 def test_the_plan_prints_the_rule_that_opens_the_firewall(stack: Stack, net: Internet) -> None:

@@ -129,6 +129,12 @@ def configure_hub(hub: Hub, keys: KeyPair | None, checked: set[hub_routes.Wiring
     if keys is not None and (current.public_key, current.port) != (keys.public, hub.port):
         if current.port != hub.port:
             check_port(hub.port)
+        if current.public_key != keys.public:
+            # With a new key, WireGuard only stops sending in its old sessions, and still receives in them
+            # (wg_noise_expire_current_peer_keypairs in Linux). Removing a peer ends them.
+            for client in hub.clients:
+                if current.allowed_ips.pop(client.key, None) is not None:
+                    device.remove_peer(client.key)
         device.listen(keys.private, hub.port)
     for client in hub.clients:
         if set(current.allowed_ips.get(client.key, ())) != client.prefixes:
