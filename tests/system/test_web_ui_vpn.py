@@ -4,12 +4,13 @@ from pathlib import Path
 
 from playwright.sync_api import expect
 
-from tests.support.browser import chromium, open_page, served_ui, show
+from tests.support.browser import chromium, open_page, rows, served_ui, show
 from tests.support.browser_editor import button, check_view
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import reaches
 from tests.support.scenarios.vpn import internet
 from tests.support.waiting import until
+from vswitchctl.pki.wireguard_keys import generate_pair
 
 SITE = """\
 name: home
@@ -55,3 +56,24 @@ def test_an_operator_adds_and_removes_a_client(stack: Stack, tmp_path: Path) -> 
         expect(dialog).to_contain_text("alice no longer has access")
         assert not reaches(laptop, "10.1.0.9", 1)
         assert stack.cli("export") == SITE
+
+
+def test_a_change_that_timed_out_brings_a_removed_key_back_only_on_request(
+    stack: Stack, tmp_path: Path
+) -> None:
+    file = tmp_path / "home.yaml"
+    key = generate_pair().public
+    file.write_text(SITE)
+    stack.apply(file)
+    stack.cli("vpn", "add", "alice", "--key", key)
+    file.write_text(stack.cli("export").replace("10.1.0.9", "10.1.0.8"))
+    stack.cli("apply", str(file), "--yes", "--overwrite", "--no-wait", "--confirm", "1")
+    until(lambda: stack.get("/topologies/home/history")[-1]["by_timer"], "the timer rolls the change back")
+    stack.cli("vpn", "remove", "alice")
+    with served_ui("ui", env=stack.env) as link, chromium() as browser, open_page(browser, link) as page:
+        show(page, "history")
+        button(rows(page, "History").filter(has_text="timed out"), "Roll back…").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog).to_contain_text("comes back only with a timer")
+        expect(button(dialog, "Apply")).to_be_disabled()
+        expect(dialog).to_contain_text("VPN client alice would get its removed key back")

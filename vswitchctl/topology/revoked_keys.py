@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from vswitchctl.model.concerns import Concern
 from vswitchctl.model.document.topology import Topology
+from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.shell_words import shell_command
 from vswitchctl.topology.queries.vpn import vpn_clients
@@ -36,6 +37,7 @@ def describe_left_out(topology: str, client: str, key: str) -> WarningView:
     command = shell_command("vswitchctl vpn add", client, topology=topology, key=key)
     return WarningView(
         code="vpn-key-left-out",
+        entity=Section.NODES.id(client),
         message=f"VPN client '{client}' does not get the key {key} back, because it has been removed since",
         remedy=f"to admit that key again, run: {command}",
         concern=Concern(),
