@@ -3,14 +3,15 @@
 from collections.abc import Mapping
 
 from vswitchctl.compiler.cache import step
-from vswitchctl.compiler.inputs import HOME_HOST, LAYOUT, UNTAKEN
+from vswitchctl.compiler.inputs import HOME_HOST, UNTAKEN
+from vswitchctl.compiler.layout_parts import host_view
 from vswitchctl.model.document.interfaces import Interface
 from vswitchctl.model.document.placement import is_here, placement
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.state.host_guard import Untaken
 
 
-@step(LAYOUT, HOME_HOST, UNTAKEN, compare=True)
+@step(host_view, HOME_HOST, UNTAKEN, compare=True)
 def untaken_interfaces(layout: Topology, home: str, reports: frozenset[Untaken]) -> Mapping[str, Interface]:
     """Return the reported interfaces by their names. A report counts only if it is from the VM's own host."""
     found = {}

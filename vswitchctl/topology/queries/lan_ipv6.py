@@ -82,7 +82,7 @@ def find_denied_networks(topology: Topology) -> set[str]:
 
 def networks_with_foreign_routers(topology: Topology) -> set[str]:
     """Return the networks, other than the adopted ones, in which another router may advertise itself."""
-    found = networks_with_foreign_switches(topology) | _networks_with_advertising_interfaces(topology)
+    found = networks_with_foreign_switches(topology) | set(first_advertising_nodes(topology))
     for name, network in topology.networks.items():
         if network.adopted is not None:
             found.discard(name)
@@ -92,12 +92,14 @@ def networks_with_foreign_routers(topology: Topology) -> set[str]:
 
 
 @derived_index("nodes")
-def _networks_with_advertising_interfaces(_: Topology, appended: Appended[frozenset[str]]) -> frozenset[str]:
-    found = set(appended.earlier or ())
-    for _name, node in appended.entries:
+def first_advertising_nodes(_: Topology, appended: Appended[dict[str, str]]) -> dict[str, str]:
+    """Return, for each network that has one, the first node whose interface may advertise itself."""
+    found = dict(appended.earlier or {})
+    for name, node in appended.entries:
         if isinstance(node, EndpointNode):
-            found.update(one.network for one in node.interfaces.values() if _may_advertise(one))
-    return frozenset(found)
+            for interface in filter(_may_advertise, node.interfaces.values()):
+                found.setdefault(interface.network, name)
+    return found
 
 
 def _may_advertise(settings: Interface | PortGroup) -> bool:
