@@ -64,8 +64,8 @@ def test_each_kind_of_part_has_one_check() -> None:
     kinds = [kind for check in create_monitor(watchers)._part_checks for kind in check.kinds]
     assert sorted(kinds) == sorted(get_args(PartKind))
     assert " ".join(kinds) == (
-        "host switch uplink bond vlan tunnel link gateway mirror next-hop exit nat forward-target libvirt "
-        "dhcp address-range vm-interface vm-name"
+        "host switch uplink bond vlan tunnel link gateway mirror vpn next-hop exit nat forward-target "
+        "libvirt dhcp address-range vm-interface vm-name"
     )
     assert [type(watcher).__name__ for watcher in watchers] == ["LacpNegotiations", "VmHistory"]
 

@@ -96,6 +96,7 @@ def test_headers_that_the_cache_does_not_look_at() -> None:
     assert wildcarded(KEY) == {
         "dl_src",
         "nw_src",
+        "nw_proto",
         "nw_ttl",
         "icmp_type",
         "icmp_code",

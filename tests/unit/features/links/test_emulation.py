@@ -126,7 +126,7 @@ def test_a_bare_attribute_has_no_effect_and_its_warning_names_the_key():
     graph = nx.Graph(name="pair")
     graph.add_edge("a", "b", delay="5ms")
     nx.set_node_attributes(graph, "bridge", "kind")
-    with pytest.warns(UserWarning, match="ignored 1 attribute: delay; .* 'emulate'"):
+    with pytest.warns(UserWarning, match="'delay' is kept, but does not affect the network; .* 'emulate'"):
         assert from_networkx(graph).links[0].emulate is None
     graph.edges["a", "b"]["emulate"] = {"delay": graph.edges["a", "b"].pop("delay")}
     topology = from_networkx(graph)
