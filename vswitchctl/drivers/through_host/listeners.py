@@ -31,7 +31,7 @@ def find_listeners(addresses: Collection[IPv4Address | IPv6Address], version: in
     for protocol in LISTENING_STATES:
         for file in (protocol, f"{protocol}6"):
             for address, listener in _read(protocol, file):
-                takes_any = address.is_unspecified and address.version >= version
+                takes_any = address.is_unspecified and address.version in (version, 6)
                 if takes_any or address in addresses:
                     listeners.add(listener._replace(version=version))
     return listeners
