@@ -11,7 +11,7 @@ from starlette.responses import Response
 
 MEDIA_TYPES = {
     ".css": "text/css",
-    ".gml": "text/plain; charset=utf-8",
+    ".gml": "text/plain",
     ".html": "text/html",
     ".js": "text/javascript",
     ".json": "application/json",
