@@ -16,6 +16,7 @@ COMMANDS = (
     # Files
     "validate site.yaml",
     "validate site.yaml --failures",
+    "compare site.yaml changed.yaml",
     "convert site.yaml --to json",
     "graph site.yaml",
     "graph site.yaml --format svg",
