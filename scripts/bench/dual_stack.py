@@ -6,8 +6,8 @@ In the dual-stack site, each VM also has a /64 of its own. A further VM is then 
 join_ms, join_cpu_ms    From the definition of a VM that joins by name until the flows of its port.
 start_ms, start_cpu_ms  The same for the next start of that VM, which already has its addresses.
 
-A CPU time is that of the daemon, the keeper and the databases until they are idle. The figures are medians,
-those of the IPv4 site begin with ipv4_, and the last line is one JSON object.
+A CPU time covers the daemon, the keeper and the databases until they are idle. The figures are medians. The
+IPv4 site's figures begin with ipv4_, and the last line is one JSON object.
 """
 
 import argparse

@@ -56,7 +56,7 @@ def add(
     ctx: typer.Context,
     name: NameArgument,
     network: Annotated[
-        str | None, typer.Option(help="The client's network. Default: the only one, or that of the VMs.")
+        str | None, typer.Option(help="The client's network. Default: the VMs' network, or the only network.")
     ] = None,
     key: Annotated[
         str | None, typer.Option(help="The client's public key. Default: make a new pair of keys.")
@@ -77,7 +77,9 @@ def add(
     The plan goes to standard error. The private key is printed only this once, and is stored nowhere.
     """
     if qr and (key is not None or json):
-        raise UserError("a QR code needs a new private key, and is no JSON", "leave out --key and --json")
+        raise UserError(
+            "a QR code needs a new private key, and cannot be printed as JSON", "leave out --key and --json"
+        )
     pair = generate_pair()
     wanted = new_vpn_client(
         key=pair.public if key is None else key.strip(),

@@ -344,8 +344,8 @@ def shared_headers(flow: Megaflow, traced: Traced) -> Headers:
         for name, text in fields.items()
         if name not in skipped and name not in non_contiguous
     }
-    # The ACLs match the protocol and the port of the connection, which are those of its first packet unless
-    # NAT has changed the port.
+    # The ACLs match the protocol and the port of the connection. Its first packet has the same values,
+    # unless NAT has changed the port.
     is_new = "ct_state=new|trk," in traced.flow
     if "nw_proto" in skipped and not (is_new and _CONNECTION_PROTOCOL.search(flow.key)):
         return {_WITHOUT_PROTOCOL.get(name, name): text for name, text in known.items()}

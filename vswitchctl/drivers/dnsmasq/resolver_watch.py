@@ -45,9 +45,8 @@ class ResolverWatch:
         while are_silent:
             are_silent = _is_unanswered(await self._resolve(secrets.token_bytes(2) + _ROOT_SERVERS))
             self._instance.report_resolvers(are_silent=are_silent)
-            await asyncio.sleep(
-                INTERVAL
-            )  # After an answer too, so that a client cannot cause many questions.
+            # Pause after an answer too, so that a client cannot cause many questions.
+            await asyncio.sleep(INTERVAL)
 
 
 def _is_unanswered(reply: bytes | None) -> bool:

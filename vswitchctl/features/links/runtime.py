@@ -9,7 +9,7 @@ from vswitchctl.reconcile.workers import DatabaseWorker
 
 
 def create_workers(context: RuntimeContext) -> Iterator[BackgroundWorker]:
-    # A later link of the same name must not inherit the hold of one that no longer exists.
+    # A new link must not inherit the hold of a deleted link with the same name.
     yield DatabaseWorker("removal of obsolete link holds", context.store.end_obsolete_holds)
     if send_buffer.may_enlarge():
         yield SwitchBuffer(context.loop, context.appctl)

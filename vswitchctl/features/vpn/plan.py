@@ -33,7 +33,7 @@ def refuse_on_host(check: HostCheck) -> None:
         try:
             check_port(port)
         except Conflict as error:
-            remedy = f"give the tenant another one, as in 'vpn: {{port: {port + 10}}}', or {error.remedy}"
+            remedy = f"give the tenant another port, as in 'vpn: {{port: {port + 10}}}', or {error.remedy}"
             raise Conflict(f"{failure}: {error.message}", remedy) from error
 
 

@@ -1,7 +1,7 @@
 """Publish and read the IP addresses of the hosts, and the IPv6 addresses that their VMs have not taken.
 
-Both share the table Host_Address. A row of the latter kind holds a JSON list of topologies and interfaces,
-which is no address, so that earlier releases skip it and the database needs no upgrade.
+Both share the table Host_Address. A row of the latter kind holds a JSON list of topologies and interfaces.
+Earlier releases skip that list, because it is not an address, so the database needs no upgrade.
 """
 
 import json

@@ -24,7 +24,7 @@ class ObservedTraffic(View):
     protocol: str = Field("", description="The protocol, such as 'tcp', 'arp' or '47'. Empty if unknown.")
     port: int | None = Field(None, description="The destination port, if the datapath has recorded it.")
     varying: tuple[Varying, ...] = Field(
-        (), description="The facts that are only those of the first packet, so that later packets may differ."
+        (), description="The fields that describe only the first packet. Later packets may differ in them."
     )
     verdict: TrafficVerdict = Field(
         description="The verdict. `audited` means that the traffic passes only because of audit mode."

@@ -16,7 +16,9 @@ class NewVpnClient(RequestBody):
     """A laptop or an office that gets access. A node that exists already gets only the key."""
 
     key: PublicKey = Field(description="The client's public key.")
-    network: Name | None = Field(None, description="Its network. Default: the only one, or that of the VMs.")
+    network: Name | None = Field(
+        None, description="The client's network. Default: the VMs' network, or the only network."
+    )
     subnets: OwnedSubnets = Field((), description="The subnets of the machines behind it.")
     acls: tuple[Name, ...] = Field((), description="Its ACLs. Default: it reaches its tenant's networks.")
     replace: bool = Field(False, description="Revoke the key that the node has now.")

@@ -24,7 +24,7 @@ from vswitchctl.topology.loading.marked_data import MarkedDict, Place, Source, m
 
 _MARKS_OF_STATE: Final = frozenset(("status", "reason", "faults"))
 STATE: Final = _MARKS_OF_STATE | {"health", "down", "counters"}
-"""The attributes that describe a running node or link. They are no settings."""
+"""These attributes describe the state of a running node or link, and are not settings."""
 
 _NUMBERS: Final[Mapping[str, Callable[[str], float]]] = {
     "int": int, "integer": int, "long": int, "float": float, "double": float,
@@ -52,7 +52,7 @@ def typed(key: str, text: str, declared_type: str) -> str | float:
 def nest_attributes(
     graph: AttributedGraph, source: Source, skips: Callable[[str], bool] = lambda _: False
 ) -> None:
-    """Copy the user's attributes into `attributes` as far as they fit, and drop those of a running state.
+    """Copy the user's attributes into `attributes` as far as they fit, and drop the attributes of state.
 
     The originals stay, because an import reads some, such as `weight`. `is_nested` tells them from the rest.
     """

@@ -2,7 +2,7 @@
 
 A network with `dhcp` *divides* each IPv6 subnet that is larger than a /64 and has no `range`. An interface
 owns the /64 in which its address lies, so nothing else is stored, and the prefix follows the address through
-a migration or a rollback. The first /64 and that of the gateway are *shared*, and an address in them stands
+a migration or a rollback. The first /64 and the gateway's /64 are *shared*, and an address in them stands
 only for itself.
 
 The whole subnet stays on the link, and every address keeps the prefix length of the subnet. Neighbours

@@ -1,4 +1,4 @@
-"""Find the VPN clients of a topology, and the hub through which those of each tenant connect."""
+"""Find the VPN clients of a topology, and the hub through which each tenant's clients connect."""
 
 import hashlib
 from collections.abc import Mapping

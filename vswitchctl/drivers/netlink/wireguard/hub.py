@@ -88,7 +88,7 @@ def is_recent(handshake: datetime | None) -> bool:
 
 
 def _create_device(hub: Hub) -> Device:
-    """Create the device from the host's namespace, because its UDP socket stays where it was created."""
+    """Create the device from the host's namespace, so that its UDP socket stays in that namespace."""
     check_support()
     check_port(hub.port)
     LOG.info("creating the WireGuard device %s", hub.name)
