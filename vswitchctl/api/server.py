@@ -13,7 +13,7 @@ import ssl
 import threading
 from collections.abc import Callable, Generator, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from email.utils import formatdate
 from pathlib import Path
 from types import FrameType
@@ -25,6 +25,7 @@ from fastapi import FastAPI
 from vswitchctl.api.host_proxy import BrokenReply
 from vswitchctl.api.problems import problem_of, problem_response
 from vswitchctl.errors import RetryableError
+from vswitchctl.http_server.channels import ChannelOrHttpProtocol, ChannelProtocols
 from vswitchctl.http_server.limits import ApiLimits
 from vswitchctl.http_server.listener import Acceptor, Listener, tcp_peer
 from vswitchctl.http_server.peer import Peer
@@ -95,6 +96,7 @@ class _BoundSocket(NamedTuple):
 
     listening: socket.socket
     load_tls: TlsContextLoader | None
+    channels: ChannelProtocols = frozendict()
 
 
 class _Uvicorn(uvicorn.Server):
@@ -140,14 +142,14 @@ class _Uvicorn(uvicorn.Server):
 
     def _create_listener(self, bound: _BoundSocket) -> Listener:
         is_unix_socket = bound.load_tls is None
-        protocol_class = PeerCheckedProtocol if is_unix_socket else BoundedProtocol
+        protocol_class = PeerCheckedProtocol if is_unix_socket else ChannelOrHttpProtocol
         identify_peer = unix_peer if is_unix_socket else tcp_peer
 
         def protocol(peer: Peer) -> BoundedProtocol:
             return protocol_class(
                 config=self.config,
                 server_state=self.server_state,
-                app_state={"peer": peer, "limits": self._limits},
+                app_state={"peer": peer, "limits": self._limits, "channels": bound.channels},
             )
 
         return Listener(bound.listening, protocol, identify_peer, bound.load_tls)
@@ -169,6 +171,7 @@ class Tcp:
 
     addresses: Sequence[str]
     files: TlsFiles
+    channels: ChannelProtocols = frozendict()
 
 
 class ApiServer:
@@ -251,12 +254,12 @@ class ApiServer:
 
 
 def _bind_tcp(tcp: Tcp, close_on_error: ExitStack) -> list[_BoundSocket]:
-    load_tls = tcp.files.fresh()
+    load_tls = replace(tcp.files, channels=tuple(tcp.channels)).fresh()
     sockets = []
     for address in tcp.addresses:
         load_tls()  # Load the TLS files now, so that an invalid file is reported before the bind.
         listening = close_on_error.enter_context(bind_tcp(address, tcp.files.setting))
-        sockets.append(_BoundSocket(listening, load_tls))
+        sockets.append(_BoundSocket(listening, load_tls, tcp.channels))
     return sockets
 
 

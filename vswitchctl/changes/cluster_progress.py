@@ -1,7 +1,7 @@
 """Track a topology change until every affected host has reported success or failure.
 
-Each host writes its result to its own status row in the shared database. To report that it has removed a
-topology, the host deletes that row.
+Each host has a status row in the shared database, and deletes it to report that it has removed a topology.
+A host's receipt shows its result earlier, but an operation ends only when the rows have all results.
 """
 
 import threading
@@ -201,11 +201,19 @@ def _combine_progress(local_view: OperationView, affected: _AffectedHosts, repor
     state = _overall_state(states)
     is_busy_here = affected.here and local_view.state not in FINISHED
     step = local_view.step if is_busy_here else state.value
+    if state in FINISHED and _has_unstored_reports(affected, reports, local_view.generation):
+        state = OperationState.RUNNING
+        step = "storing the reports"
     # A step that only says "running" is replaced by the names of the hosts that are still at work.
     if state is OperationState.RUNNING and step == OperationState.RUNNING.value:
         running_hosts = [progress.host for progress in others if progress.state is OperationState.RUNNING]
         step = "waiting for " + ", ".join(running_hosts)
     return local_view.model_copy(update={"state": state, "errors": errors, "step": step, "hosts": others})
+
+
+def _has_unstored_reports(affected: _AffectedHosts, reports: Reports, generation: int) -> bool:
+    awaited = (affected.hosts - affected.absent) & reports.keys()
+    return any(reports[host].stored < generation <= reports[host].generation for host in awaited)
 
 
 def _overall_state(states: set[OperationState]) -> OperationState:

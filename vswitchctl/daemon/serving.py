@@ -14,6 +14,7 @@ from vswitchctl.api.server import Tcp, serve
 from vswitchctl.api.status import find_watched_problems
 from vswitchctl.changes.unconfirmed_rollback import UnconfirmedChanges
 from vswitchctl.cluster.backups.record import expect_backups
+from vswitchctl.cluster.daemons.channels import Channel
 from vswitchctl.cluster.daemons.peers import Peers
 from vswitchctl.cluster.database.log_watch import LogWatch
 from vswitchctl.cluster.database.member_repair import repair_member
@@ -39,7 +40,9 @@ from vswitchctl.hosts.membership.runtime import start_membership
 from vswitchctl.http_server.limits import limits_of
 from vswitchctl.http_server.tls import TlsFiles
 from vswitchctl.intent.database import IntentDatabase
-from vswitchctl.intent.full_replica import Database
+from vswitchctl.intent.full_replica import Database, FullReplica
+from vswitchctl.intent.reports.receipt_collector import ReceiptCollector
+from vswitchctl.intent.reports.receipts import CHANNEL_NAME
 from vswitchctl.intent.reports.reporter import Reporter
 from vswitchctl.pipeline.app import App
 from vswitchctl.pki.directory import Directory
@@ -88,6 +91,9 @@ def serve_api(
         safe_hosts=local_store.safe_hosts,
     )
     stack.callback(peers.close)
+    if isinstance(site_store, FullReplica):
+        collector = ReceiptCollector(local_store, site_store, reporter.receipts, Directory(settings.pki_dir))
+        site_store.announce = stack.enter_context(closing(collector)).ask
     context = RuntimeContext(
         loop=loop,
         store=local_store,
@@ -159,7 +165,8 @@ def serve_api(
         with suppress(OSError):  # A full run directory must not keep the daemon from starting.
             expect_backups(settings)
     app = create_app(host, TokenService(local_store), limits, peers)
-    tcp = [Tcp(addresses, files) for addresses, files in listening]
+    channels = {CHANNEL_NAME: partial(Channel, reporter.receipts)}
+    tcp = [Tcp(addresses, files, channels if files.clients else {}) for addresses, files in listening]
 
     def on_ready() -> None:
         delay_stop_at_shutdown(maintenance.hand_over_for_shutdown)

@@ -49,12 +49,14 @@ class TlsFiles:
 
     - `setting` is the configuration key that error messages mention, such as api_listen.
     - `clients` is the CA certificate that verifies clients, or None if clients need no certificate.
+    - `channels` has the names of the protocols that a client may select instead of HTTP.
     """
 
     setting: str
     certificate: Path
     key: Path
     clients: Path | None = None
+    channels: tuple[str, ...] = ()
 
     def context(self) -> ssl.SSLContext:
         """Create a server SSL context that requires TLS 1.2 or later (RFC 9325 section 3.1.1).
@@ -74,7 +76,7 @@ class TlsFiles:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_ciphers(CIPHERS)
         context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
-        context.set_alpn_protocols(["http/1.1"])
+        context.set_alpn_protocols(["http/1.1", *self.channels])
         try:
             # Pass an empty password so that OpenSSL never prompts, because the daemon has no terminal.
             context.load_cert_chain(self.certificate, self.key, password=lambda: b"")

@@ -57,6 +57,8 @@ class FullReplica:
         self._last_used = 0.0
         self._closed = False
         self._timer: threading.Timer | None = None
+        self.announce: Callable[[Stored], None] | None = None
+        """Gets each new generation just before it is stored. See `TopologyWrite`."""
 
     @property
     def connected(self) -> bool:
@@ -82,7 +84,7 @@ class FullReplica:
     def commit(self, request: TopologyWrite) -> Stored:
         """Store a change, and wait until it reaches the local replica, from which this host is configured."""
         with self._use_full_replica() as database:
-            stored = database.commit(request)
+            stored = database.commit(replace(request, announce=self.announce))
         if stored.concerns(self._host_replica.host):
             self._host_replica.wait_until(
                 lambda replicated: replicated is not None and replicated.generation >= stored.generation,

@@ -297,18 +297,23 @@ class Peers:
         Requests that are running on an earlier client continue. Raises UserError if this host has no
         certificate.
         """
-        check_private(self._pki.key, "this host's key", "to create the key, run: vswitchctl pki issue")
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        try:
-            context.load_cert_chain(self._pki.certificate, self._pki.key, password=lambda: b"")
-            context.load_verify_locations(self._pki.ca)
-        except (ssl.SSLError, OSError) as error:
-            raise UserError(
-                f"cannot load this host's certificates from the directory {self._pki.path}: {error}",
-                "to check the certificates, run: vswitchctl pki show",
-            ) from error
-        return httpx.Client(transport=Transport(context), trust_env=False)
+        return httpx.Client(transport=Transport(create_client_context(self._pki)), trust_env=False)
+
+
+def create_client_context(pki: Directory) -> ssl.SSLContext:
+    """Create the TLS context for connections to other daemons. Raises UserError."""
+    check_private(pki.key, "this host's key", "to create the key, run: vswitchctl pki issue")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    try:
+        context.load_cert_chain(pki.certificate, pki.key, password=lambda: b"")
+        context.load_verify_locations(pki.ca)
+    except (ssl.SSLError, OSError) as error:
+        raise UserError(
+            f"cannot load this host's certificates from the directory {pki.path}: {error}",
+            "to check the certificates, run: vswitchctl pki show",
+        ) from error
+    return context
 
 
 class _PoolKey(NamedTuple):

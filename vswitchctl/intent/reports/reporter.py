@@ -1,8 +1,8 @@
 """Write status reports to the intent database in the background, and retry failed writes.
 
 A separate thread writes the status of each topology, so a reconcile pass never waits for the database.
-Because each report is a Raft commit, an edit that lacks only its host settings gets 0.2 seconds before it is
-reported as `pending`.
+The first report on a generation usually goes to its writer instead (see `receipts.py`). Each further one is a
+Raft commit, so an edit that lacks only its host settings gets 0.2 seconds before it is reported as `pending`.
 
 A transaction that removes a host's part of a topology leaves a row for that host until it has cleaned up,
 which shows the caller what is still outstanding.
@@ -18,6 +18,8 @@ from vswitchctl.errors import VswitchctlError
 from vswitchctl.intent.database import IntentDatabase
 from vswitchctl.intent.reports.overdue_links import OverdueLinks
 from vswitchctl.intent.reports.own_rows import LinkReport
+from vswitchctl.intent.reports.receipts import MAX_REASON_LENGTH, ReceiptSender
+from vswitchctl.model.state.hosts import Report
 from vswitchctl.model.state.intent import Intent
 from vswitchctl.model.views.migrations import Departure, MigrationView
 from vswitchctl.runtime.worker import Worker
@@ -53,6 +55,7 @@ class Reporter:
         self._last_error = ""
         self._retry_time = 0.0
         self._worker = Worker("intent-reports", self._write_next)
+        self.receipts = ReceiptSender(self._worker.wake)
         self._worker.start()
         store.watch_reports(self._repeat_reports)
 
@@ -103,24 +106,29 @@ class Reporter:
         self._worker.wake()
 
     def _report(self, topology: str, generation: int, status: str, reason: str) -> None:
-        if topology in self._store.read():
-            self._store.report(topology, generation, status, reason)
-        else:
+        if topology not in self._store.read():
             with self._lock:  # The topology is gone, so its report must not be repeated.
                 self._written.pop(f"topology/{topology}", None)
+            return
+        report = Report(generation, status, reason[:MAX_REASON_LENGTH])
+        if not self.receipts.hand_over(topology, report, *self._store.report_row(topology)):
+            self._store.report(topology, generation, status, reason)
 
     def _report_tunnels(self, failed: LinkReport) -> None:
         self._store.report_tunnels(failed)
         self._overdue_links.confirm(failed)
 
     def _write_next(self) -> float | None:
-        """Write one pending report. Return the seconds until the next run, or None if the queue is empty."""
+        """Write one pending report. Return the seconds until the next run, or None if nothing waits."""
         delay = self._retry_time - time.monotonic()
         if delay > 0:
             return delay
+        overdue = {f"topology/{topology}" for topology in self.receipts.take_overdue()}
         with self._lock:
+            for subject in overdue & self._written.keys():
+                self._pending.setdefault(subject, self._written[subject])
             if not self._pending:
-                return None
+                return self.receipts.seconds_until_due()
             subject, write = self._pending.popitem()
             self._written[subject] = write
         try:

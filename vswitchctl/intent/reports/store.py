@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Set
+from uuid import UUID
 
 from vswitchctl.drivers.ovsidl import read_columns
 from vswitchctl.errors import Forbidden
@@ -18,6 +19,7 @@ from vswitchctl.intent.reports.own_rows import (
     read_arrivals,
     read_foreign_tunnel_reports,
 )
+from vswitchctl.intent.reports.receipts import MAX_REASON_LENGTH, Receipt
 from vswitchctl.intent.reports.recovery_commands import (
     DeleteReservationsCommand,
     PruneRecoveriesCommand,
@@ -27,6 +29,7 @@ from vswitchctl.intent.reports.recovery_commands import (
 from vswitchctl.intent.reports.status_commands import (
     ForgetHostCommand,
     OwnRowsCommand,
+    ReceiptsCommand,
     RegisterCommand,
     ReportCommand,
     ReportRemovalCommand,
@@ -45,12 +48,17 @@ from vswitchctl.model.state.neighbours import LearnedNeighbour
 from vswitchctl.model.views.common import Status
 from vswitchctl.model.views.migrations import Departure, MigrationView
 
-MAX_REASON_LENGTH = 2500
-"""The reason of a status is cut to this many characters, so that its row fits the quota in any encoding."""
-
 
 class ReportStore(IntentClient):
     """The thread-safe base class of `IntentDatabase` that reads and writes the reports of the hosts."""
+
+    _shown_receipts: Mapping[str, Mapping[str, Receipt]] = frozendict()
+    """The receipts that `reports` includes, by topology and host. A change replaces the whole mapping."""
+
+    @property
+    def is_filtered(self) -> bool:
+        """Return whether this host reaches the database through a filter, and may write only its reports."""
+        return self._connection.remote.startswith("ssl:")
 
     def report(self, topology: str, generation: int, status: str, reason: str) -> None:
         """Report the status of a topology on this host.
@@ -71,6 +79,30 @@ class ReportStore(IntentClient):
                 f"the certificate of this host was not issued for the host name '{self.host}'",
                 "issue a new certificate, or set VSWITCHCTL_HOST to the name in the certificate",
             ) from error
+
+    def report_row(self, topology: str) -> tuple[UUID | None, int]:
+        """Return the row and the generation of this host's report, or (None, 0). Raises Unreachable."""
+        with self._reading(or_restored=True):
+            row = self._replica.applied(self.host).get(topology)
+            return (None, 0) if row is None else (row.uuid, row.generation)
+
+    def show_receipts(self, topology: str, receipts: Mapping[str, Receipt]) -> None:
+        """Let `reports` include these receipts of a topology, by host, until `store_receipts` ends."""
+        with self._connection.updated:
+            if receipts != self._shown_receipts.get(topology, {}):
+                shown = {**self._shown_receipts, topology: receipts}
+                self._shown_receipts = {name: of_hosts for name, of_hosts in shown.items() if of_hosts}
+                self._connection.updated.notify_all()
+
+    def store_receipts(self, topology: str, receipts: Mapping[str, Receipt]) -> None:
+        """Store the receipts of several hosts in one commit. Only a cluster member may do this.
+
+        Raises Unreachable and ApplyError.
+        """
+        try:
+            self._connection.execute(ReceiptsCommand(self._replica, topology, receipts))
+        finally:
+            self.show_receipts(topology, {})
 
     def report_removed(self, there: Collection[str], failed: Mapping[str, str]) -> None:
         """Record in the database which topologies this host has removed.
@@ -175,8 +207,7 @@ class ReportStore(IntentClient):
         command = JoinedNicsCommand(self._replica, self.host, nics, known, running)
         command.adoptions = adoptions
         command.neighbours = frozenset(neighbours)
-        # The quota applies only to hosts that reach the database over TLS.
-        command.has_quota = self._connection.remote.startswith("ssl:")
+        command.has_quota = self.is_filtered
         with self._reading():
             done = command.done
         if not done:
@@ -318,7 +349,7 @@ class ReportStore(IntentClient):
             return {name: (row.generation, row.status, row.reason) for name, row in rows.items()}
 
     def reports(self, topology: str) -> Mapping[str, Report]:
-        """Return the latest status reports for a topology, by host name. Raises Unreachable."""
+        """Return the latest status reports and receipts for a topology, by host name. Raises Unreachable."""
         with self._reading():
             return self._reports(topology)
 
@@ -332,14 +363,14 @@ class ReportStore(IntentClient):
 
     def wait_reports(self, topology: str, seen: Mapping[str, Report], timeout: float) -> None:
         """Wait at most `timeout` seconds until the status reports for a topology differ from `seen`."""
-        last_seqno = None
+        last_inputs = None
 
         def have_changed() -> bool:
-            nonlocal last_seqno
-            seqno = self._connection.idl.change_seqno
-            if seqno == last_seqno:  # The connection also wakes its waiters for messages that change no row.
+            nonlocal last_inputs
+            inputs = self._connection.idl.change_seqno, self._shown_receipts
+            if inputs == last_inputs:  # The connection also wakes waiters for messages that change no row.
                 return False
-            last_seqno = seqno
+            last_inputs = inputs
             return self._reports(topology) != seen
 
         with self._connection.updated:
@@ -351,6 +382,10 @@ class ReportStore(IntentClient):
             if row.topology == topology:
                 columns = read_columns(row, ("host", "generation", "status", "reason"))
                 reports[columns["host"]] = Report(columns["generation"], columns["status"], columns["reason"])
+        for host, receipt in self._shown_receipts.get(topology, {}).items():
+            stored = reports[host].generation if host in reports else 0
+            if stored < receipt.generation:
+                reports[host] = Report(receipt.generation, receipt.status, receipt.reason, replaces=stored)
         return reports
 
     def register(self) -> None:

@@ -10,7 +10,7 @@ A transaction contains only the rows that differ. If another daemon wrote the to
 row is rebuilt for the comparison, because an older release may have left newer columns empty.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
@@ -103,6 +103,8 @@ class TopologyWrite:
     rolled_back_to: int | None = None
     unconfirmed: bool = False
     """True for an automatic rollback, which raises NotFound if the change has been confirmed."""
+    announce: Callable[[Stored], None] | None = None
+    """Gets a new generation just before each attempt to store it, and must not block."""
 
 
 class Written(NamedTuple):
@@ -195,6 +197,8 @@ class WriteCommand(UserWrite):
         if self._request.origin == "file" and past is not None and is_in_history and not is_new_generation:
             transaction += record_file_operations(past)
 
+        if is_new_generation and self._request.announce is not None:
+            self._request.announce(after)
         if old_rows is None:
             self._replica.expect(rows)
         if not rows_differ and not self.is_document:

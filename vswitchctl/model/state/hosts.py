@@ -41,6 +41,13 @@ class Report(NamedTuple):
     generation: int
     status: str
     reason: str
+    replaces: int | None = None
+    """For a receipt that is not stored yet, the generation of the stored report, or 0 if there is none."""
+
+    @property
+    def stored(self) -> int:
+        """Return the generation that the database has for the host."""
+        return self.generation if self.replaces is None else self.replaces
 
 
 class TunnelReport(NamedTuple):
