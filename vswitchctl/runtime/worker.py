@@ -65,8 +65,9 @@ class Worker:
     def wake(self) -> None:
         """Ask the background thread to run its task again, and return without waiting."""
         with self._changed:
-            self._is_requested = True
-            self._changed.notify()
+            if not self._is_requested:  # A worker that is letting requests settle need not wake up for each.
+                self._is_requested = True
+                self._changed.notify()
 
     def prepare_exit(self) -> None:
         """Complete what needs the other workers. The daemon calls this before it closes any of them."""

@@ -47,7 +47,7 @@ THEN: dict[str, Any] = {
             "modify": {"tag": ["set", []], "trunks": ["set", [5, 9]], "external_ids": ["map", [["b", "2"]]]}
         }
     },
-    "Interface": {LOCAL: {"modify": {"ofport": 6}}, UPLINK: {"delete": None}},
+    "Interface": {LOCAL: {"modify": {"ofport": 6, "name": "eth2", "type": 5}}, UPLINK: {"delete": None}},
 }
 
 

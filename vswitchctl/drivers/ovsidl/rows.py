@@ -79,6 +79,12 @@ class PlainColumns(_Columns):  # type: ignore[misc]
         apply = _apply_map_diff if diff.type.is_map() else _apply_set_diff
         dict.__setitem__(self, name, apply(self.plain(name), _from_datum(diff)))
 
+    def replace(self, name: str, value: str | int) -> bool:
+        """Set a column that holds one valid value, and return whether that has changed it."""
+        is_changed = bool(self.plain(name) != value)
+        dict.__setitem__(self, name, value)
+        return is_changed
+
     def _parse_row(self, received: Mapping[str, Any]) -> None:
         """Parse the columns of a received OVSDB row.
 
@@ -357,17 +363,22 @@ class QuickParser:
         """Skip the step that fills a row with default values. Defaults are looked up on demand instead."""
 
     def _apply_diff(self, table: Any, row: Any, row_diff: Any) -> tuple[dict[str, Any], bool]:
-        """Change sets and maps without converting their other elements.
+        """Change plain values without converting them, and sets and maps without converting their rest.
 
         Return the changed columns, and whether there are any. Unlike the library's result, this one lacks the
-        old values of sets and maps.
+        old values of these columns.
         """
         applied: dict[str, Any] = {}
         for name, diff in row_diff.items():
-            if name in table.kinds and table.kinds[name].n_max > 1:
+            kind = table.kinds.get(name)
+            if kind is None:
+                continue
+            if kind.n_max > 1:
                 with suppress(error.Error):  # The library reports an invalid value below.
-                    row._data.apply_diff(name, Datum.from_json(table.kinds[name], diff))
+                    row._data.apply_diff(name, Datum.from_json(kind, diff))
                     applied[name] = None
+            elif kind.is_scalar() and _is_plain(kind.key, diff) and row._data.replace(name, diff):
+                applied[name] = None
         others, is_changed = super()._apply_diff(table, row, without_keys(row_diff, applied))  # type: ignore[misc]
         return {**applied, **others}, is_changed or bool(applied)
 
