@@ -1,7 +1,7 @@
 """Send requests to the daemons of other hosts, and find out whether they are alive.
 
 For data that the intent database lacks, such as another host's flows and connections, a daemon asks that host
-over HTTPS.
+over HTTPS. Only the receipts for a change use a cheaper protocol on the same port (see `channels.py`).
 
 Daemons authenticate each other with certificates whose common name is the host's name. A daemon loads a
 changed certificate at the next handshake, unless the key does not match it, as can happen in the middle of a

@@ -4,7 +4,7 @@ The writer stores the receipts of all hosts in one commit (see `receipt_collecto
 change, it asks each host for a receipt over a channel (see `cluster/daemons/channels.py`).
 
 A receipt only saves a commit, and the host stays responsible for its report. It writes the report by itself
-if nobody has asked, if the channel closes, or if the report has not appeared in the database after
+if no writer has asked, if the channel closes, or if the report has not appeared in the database after
 HOLD_SECONDS. It also writes every later report on the same generation.
 
 A host's own write replaces its row with a new one, and a receipt names the row that it is meant for. A late
