@@ -255,6 +255,18 @@ class Connections(ExitStack):
         return server.getpeername()[0]
 
 
+def check_with_the_unpacked_package(host: Host) -> None:
+    """Run the commands of the upgrade guide, which install nothing."""
+    host.upload(prepared_package(), "/root/package.deb")
+    output = host.run("""
+        cd /root
+        dpkg -x package.deb new
+        new/usr/lib/vswitchctl/bin/python3 -Im vswitchctl.cli.main validate --stored
+    """)
+    assert "stored topology 'shop' is valid" in output
+    assert PREVIOUS_RELEASE.version in host.run("vswitchctl --version")
+
+
 def upgrade_under_traffic(host: Host, connections: Connections) -> None:
     """Use all connections, and open further ones, until the host has the new release."""
     with ThreadPoolExecutor(1) as thread:
@@ -290,6 +302,7 @@ def test_a_cluster_is_upgraded_and_updated_host_by_host_under_traffic(hosts: Hos
     hv1.run("vswitchctl apply /root/shop.yaml --yes")
     assert hv1.run("vswitchctl show hosts").count(PREVIOUS_RELEASE.version) == 3
     until(lambda: hv1.succeeds("vswitchctl status"), "the hosts have elected their gateways")
+    check_with_the_unpacked_package(hv1)
     with Connections(members, outside) as connections:
         connections.open_one_of_each_kind()
         for number, host in enumerate(members, 1):

@@ -258,6 +258,9 @@ def test_a_site_with_the_hazards_of_0_14_loses_no_connection_and_no_name(
         direct.write_text(DIRECT_TUNNEL)
         lab.run("hv3", *former, "apply", str(direct), "--yes")
         assert_connected = hold_connections(lab, cleanup)
+        stored = words("validate", "--stored")
+        assert "'hazards' keeps running, but has 4 errors" in stored, stored
+        assert "'direct' is valid" in stored
         with losing_no_name(lab):
             for number, host in enumerate(HOSTS):
                 lab.run(host, "vswitchctl", "restart")

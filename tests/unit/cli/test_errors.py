@@ -119,6 +119,12 @@ def test_a_missing_file_a_directory_and_a_wrong_format(cli: CommandLine, verb: s
     assert "unknown file format '.toml'" in one_line(cli.run(verb, "pair.toml"))
 
 
+def test_validate_takes_either_a_file_or_the_stored_topologies(cli: CommandLine) -> None:
+    assert "give a FILE, or --stored" in one_line(cli.run("validate"))
+    for word in ("pair.yaml", "--strict", "--failures"):
+        assert "cannot be combined" in one_line(cli.run("validate", "--stored", word))
+
+
 @pytest.mark.parametrize("command", ["convert --to yaml", "graph"])
 def test_an_ascii_locale_gets_utf_8(tmp_path: Path, command: str) -> None:
     """Also where Python's own remedies for such a locale are switched off."""

@@ -88,14 +88,8 @@ TimeoutOption = Annotated[
         help="The maximum number of seconds to wait for the change to finish.",
     ),
 ]
-FileArgument = Annotated[
-    Path,
-    typer.Argument(
-        metavar="FILE",
-        readable=False,
-        help="A topology file in one of these formats: YAML, JSON, GraphML, node-link JSON or Python.",
-    ),
-]
+FILE_HELP = "A topology file in one of these formats: YAML, JSON, GraphML, node-link JSON or Python."
+FileArgument = Annotated[Path, typer.Argument(metavar="FILE", readable=False, help=FILE_HELP)]
 
 OutOption = Annotated[
     Path | None,

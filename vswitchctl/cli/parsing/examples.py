@@ -22,6 +22,7 @@ EXAMPLES: Final[dict[str, dict[str, str]]] = {
         "validate site.yaml": "List the errors and warnings.",
         "validate site.yaml --strict": "Fail on warnings too.",
         "validate site.yaml --failures": "List what a single failure would cut.",
+        "validate --stored": "Check the stored topologies, as before an upgrade.",
     },
     "import mininet": {
         "import mininet lab.py --output lab.yaml": "Convert a script.",
