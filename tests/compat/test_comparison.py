@@ -153,6 +153,8 @@ CHANGELOG = """# Changelog
 
 ### Before you upgrade
 
+#### Scripts
+
 - {}
 
 ### New

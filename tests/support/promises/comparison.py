@@ -36,7 +36,8 @@ def broken_promises(released: Iterable[Promise], current: Iterable[Promise], not
 def upgrade_notes(changelog: str, previous_version: str) -> list[str]:
     """Return the items under "Before you upgrade" of the releases that follow `previous_version`."""
     newer = changelog.partition(f"\n## {previous_version}\n")[0]
-    section = newer.partition("### Before you upgrade\n")[2].partition("\n#")[0]
+    rest = newer.partition("### Before you upgrade\n")[2]
+    section = re.split(r"\n#{2,3} ", rest)[0]  # Deeper headings group the items.
     return [" ".join(item.split()) for item in section.split("\n- ")[1:]]
 
 
