@@ -17,32 +17,20 @@ import json
 import os
 import re
 import resource
-import select
-import shlex
-import ssl
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, chdir, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import httpx
-import yaml
-
-from scripts.bench.helpers import every_task, seeded_site
+from scripts.bench.helpers import every_task
 from scripts.bench.helpers.every_task import MAY_BE_SLOW, THEN
-from scripts.bench.helpers.seeded_site import NEXT_HOP, UPLINK, Shape
+from scripts.bench.helpers.running_site import Output, PastLimit, RunningSite, running_site
+from scripts.bench.helpers.seeded_site import Shape
 from scripts.bench.helpers.usage import cpu_seconds, resident_kb
-from vswitchctl.client import Client
-from vswitchctl.drivers.syscalls import pidfd_open
 
-VSWITCHCTL = str(Path(sys.executable).with_name("vswitchctl"))
-API_ADDRESS = "127.0.0.1:8443"
-TIMEOUT = 900
 MAX_USUAL_MS = 2000
 MAX_EXCESS = 1.2
 ROUNDS = 3
@@ -58,17 +46,6 @@ for port in range(2000, 2000 + int(sys.argv[1])):
     sender.sendto(b"x", ("10.1.0.11", port))
     time.sleep(0.0005)
 """
-
-
-class PastLimit(RuntimeError):
-    """A command has refused a site that exceeds one of the product's limits."""
-
-
-class Output(NamedTuple):
-    """The bytes that a step has produced, and the peak memory of its client."""
-
-    size: int
-    peak_kb: int
 
 
 class Cost(NamedTuple):
@@ -120,134 +97,26 @@ def reset_peak_memory(pid: int) -> None:
     Path(f"/proc/{pid}/clear_refs").write_text("5")  # See proc_pid_clear_refs(5).
 
 
-def watch_peak_memory(pid: int) -> int:
-    """Wait until a process ends. The peak that wait4(2) reports would include the memory of its parent."""
-    peak_kb = 0
-    with os.fdopen(pidfd_open(pid), "rb") as process:
-        while not select.select([process], [], [], 0.02)[0]:
-            with suppress(StopIteration):  # The process has just ended.
-                peak_kb = resident_kb(pid, "VmHWM")
-    return peak_kb
+class Tasks:
+    """The tasks on a running site, and their costs."""
 
+    def __init__(self, site: RunningSite) -> None:
+        self._site = site
 
-def run_command(line: str) -> Output:
-    """Run a vswitchctl command. Only a plan may end with 2, which means that it has found changes."""
-    with tempfile.TemporaryFile() as output:
-        command = [VSWITCHCTL, *shlex.split(line)]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process:
-            peak_kb = watch_peak_memory(process.pid)
-        size = output.seek(0, os.SEEK_END)
-        if process.returncode not in ((0, 2) if line.startswith("plan") else (0,)):
-            output.seek(max(0, size - 2000))
-            text = output.read().decode(errors="replace")
-            error = PastLimit if "but the limit is" in text else RuntimeError
-            raise error(f"vswitchctl {line} failed:\n{text}")
-    return Output(size, peak_kb)
-
-
-def write_files(shape: Shape) -> dict[str, Any]:
-    """Write the files that the commands read, and return the bodies of the requests."""
-    site = seeded_site.build_site(shape)
-    endpoint = seeded_site.build_endpoint(shape, tenant=1, number=200)
-    bridge = {"br-small": {"kind": "bridge"}}
-    files = {
-        "site": site,
-        "changed": seeded_site.build_site(shape, first_port=9000),
-        "empty": {"name": site["name"], "nodes": bridge},
-        "small": {"name": "small", "nodes": bridge},
-        "acl": site["acls"]["t1-a1"],
-        "group": site["groups"]["t1"],
-        "node": endpoint,
-    }
-    for name, content in files.items():
-        Path(f"{name}.yaml").write_text(yaml.safe_dump(content, sort_keys=False))
-    run_command("convert site.yaml -o graph.graphml")
-    run_command("convert changed.yaml -o changed.json")
-    interface = {"network": "t1", "ip": ["10.1.0.250/24"]}
-    return {
-        "text": {"text": Path("changed.yaml").read_text()},
-        "changed": {"topology": json.loads(Path("changed.json").read_text())},
-        "edits": {"edits": [{"op": "set", "path": ["qos", "t1", "max_rate"], "value": "2Gbit"}]},
-        "node": {
-            "node": {"kind": "namespace", "tenant": "t1", "interfaces": {"eth0": interface}},
-            "links": [{"ends": ["spare:eth0", "s1"]}],
-        },
-        "trace": {"source": "t1-1", "to": "t1-2"},
-        "filter": {"table_id": 0},
-    }
-
-
-class Site:
-    """A daemon with an applied topology, in the current directory."""
-
-    def __init__(self, stack: ExitStack, shape: Shape) -> None:
-        self._endpoints = shape.tenants * shape.endpoints
-        self._bodies = write_files(shape)
-        stack.callback(subprocess.run, ["ip", "netns", "delete", "outer"])
-        stack.callback(subprocess.run, ["ip", "link", "delete", UPLINK])
-        for line in (
-            "netns add outer",
-            f"link add {UPLINK} up type veth peer name eth0 netns outer",
-            f"-n outer address add {NEXT_HOP}/16 dev eth0",
-            "-n outer link set eth0 up",
-        ):
-            subprocess.run(["ip", *line.split()], check=True)
-        stack.callback(run_command, "down --purge")
-        run_command("pki init")
-        run_command("pki issue --here --address 127.0.0.1")
-        run_command("up")
-        run_command(f"apply site.yaml --yes --timeout {TIMEOUT}")
-        transport = httpx.HTTPTransport(uds="run/api.sock")
-        self._http = httpx.Client(base_url="http://localhost", transport=transport, timeout=TIMEOUT)
-        stack.enter_context(self._http)
-        token = self._http.post(
-            "/api/v1/tokens", json={"name": "t1", "role": "viewer", "tenant": "t1"}
-        ).json()
-        self._tenant_http = httpx.Client(
-            base_url=f"https://{API_ADDRESS}",
-            headers={"Authorization": f"Bearer {token['secret']}"},
-            verify=ssl.create_default_context(cafile="state/pki/ca.crt"),
-            timeout=TIMEOUT,
-            trust_env=False,
-        )
-        stack.enter_context(self._tenant_http)
-        self._client = stack.enter_context(Client(socket=Path("run/api.sock").resolve()))
-        self._values = {
-            "endpoints": self._endpoints,
-            "operation": self._client.apply("site.yaml").id,
-            "dpid": int(self._client.bridges()[0].dpid, 16),
-            "host": self._http.get("/api/v1/hosts").json()[0]["name"],
-        }
-
-    def list_tasks(self) -> Iterator[Steps]:
+    def list_all(self) -> Iterator[Steps]:
         """Yield the routes first, because they name the operation and the generation of the first apply."""
         for line in every_task.ROUTES:
-            yield {line: partial(self._request, line)}
+            yield {line: partial(self._site.request, line)}
         in_sequences = THEN.join(every_task.METHOD_SEQUENCES).split(THEN)
         alone = [name for name in every_task.METHODS if name not in in_sequences]
         for task in (*alone, *every_task.METHOD_SEQUENCES):
             yield {f"Client.{name}": partial(self._call, name) for name in task.split(THEN)}
         for task in every_task.COMMANDS:
-            yield {line: partial(run_command, line.format_map(self._values)) for line in task.split(THEN)}
-
-    def _request(self, line: str) -> Output:
-        request, _, body = line.format_map(self._values).partition(" < ")
-        request, _, tenant = request.partition(" as ")
-        method, path = request.split()
-        http = self._tenant_http if tenant else self._http
-        link: str | None = every_task.full_path(path)
-        size = 0
-        while link:
-            reply = http.request(method, link, json=self._bodies.get(body))
-            if reply.is_error:
-                raise RuntimeError(f"{line} failed: {reply.text[:2000]}")
-            size += len(reply.content)
-            link = reply.links.get("next", {}).get("url")
-        return Output(size, peak_kb=0)
+            yield {line: partial(self._site.command, line) for line in task.split(THEN)}
 
     def _call(self, method: str) -> Output:
         reset_peak_memory(os.getpid())
-        result = every_task.METHODS[method](self._client)
+        result = every_task.METHODS[method](self._site.client)
         size = len(result) if isinstance(result, tuple | list) else len(repr(result))
         return Output(size, resident_kb(os.getpid(), "VmHWM"))
 
@@ -259,8 +128,8 @@ class Site:
         return {name: self._measure_step(step) for name, step in steps.items()}
 
     def _open_connections(self) -> None:
-        count = str(CONNECTIONS_PER_ENDPOINT * self._endpoints)
-        self._client.ping("t1-1", "t1-2")
+        count = str(CONNECTIONS_PER_ENDPOINT * self._site.endpoints)
+        self._site.client.ping("t1-1", "t1-2")
         subprocess.run(
             ["ip", "netns", "exec", "t1-1", sys.executable, "-c", SEND_DATAGRAMS, count], check=True
         )
@@ -279,21 +148,20 @@ def measure_site(shape: Shape, pattern: str, is_doubtful: Callable[[str, Cost], 
     """Return the cost of each step of the tasks that match a pattern, and repeat the doubtful ones."""
     print(shape, flush=True)
     costs: dict[str, Cost] = {}
-    with tempfile.TemporaryDirectory(prefix="vb") as directory, chdir(directory), ExitStack() as stack:
-        os.environ.update(VSWITCHCTL_RUN_DIR=f"{directory}/run", VSWITCHCTL_STATE_DIR=f"{directory}/state")
-        site = Site(stack, shape)
-        for steps in site.list_tasks():
+    with running_site(shape) as site:
+        tasks = Tasks(site)
+        for steps in tasks.list_all():
             if not any(re.search(pattern, name) for name in steps):
                 continue
             try:
-                best = site.measure(steps)
+                best = tasks.measure(steps)
             except PastLimit as error:
                 print(error, flush=True)
                 continue
             for _ in range(ROUNDS - 1):
                 if any(is_doubtful(name, cost) for name, cost in best.items()):
                     time.sleep(CACHE_SECONDS)
-                    best = {name: min(best[name], cost) for name, cost in site.measure(steps).items()}
+                    best = {name: min(best[name], cost) for name, cost in tasks.measure(steps).items()}
             costs |= best
     return costs
 
@@ -323,7 +191,6 @@ def main() -> None:
     parser.add_argument("--factor", type=int, default=10, choices=range(1, 11), metavar="1..10")
     parser.add_argument("--tasks", default="", metavar="REGEX", help="time only the tasks that match")
     options = parser.parse_args()
-    os.environ.update(VSWITCHCTL_CONFIG="", VSWITCHCTL_LIBVIRT_URIS="none", VSWITCHCTL_API_LISTEN=API_ADDRESS)
     rows = []
     for seed in options.seeds:
         of_seed = compare_sizes(Shape.of(seed), options.factor, options.tasks)

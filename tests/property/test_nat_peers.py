@@ -14,7 +14,14 @@ from vswitchctl.reachability.work import Work
 
 NO_TOPOLOGY = Topology(name="none")
 SHAPE = Shape.of(0)._replace(
-    tenants=3, endpoints=4, acls=1, bridges=6, wiring="tree", has_dhcp=True, has_assertions=False
+    has_unlike_tenants=False,
+    tenants=3,
+    endpoints=4,
+    acls=1,
+    bridges=6,
+    wiring="tree",
+    has_dhcp=True,
+    has_assertions=False,
 )
 
 

@@ -1,6 +1,6 @@
 """List the tasks of the `everything` benchmark, and give a reason for each exemption.
 
-The tasks name the objects of `seeded_site.py`, and the files that `everything.py` writes. If a command, a
+The tasks name the objects of `seeded_site.py`, and the files that `running_site.py` writes. If a command, a
 reading route or a method of the client is missing here, tests/unit/tooling/test_timed_tasks.py fails.
 """
 
@@ -17,11 +17,13 @@ COMMANDS = (
     "validate site.yaml",
     "validate site.yaml --failures",
     "compare site.yaml changed.yaml",
+    "compare /dev/null site.yaml --markdown",
     "convert site.yaml --to json",
     "graph site.yaml",
     "graph site.yaml --format svg",
     "graph site --format graphml",
     "import graph graph.graphml",
+    "import graph graph.graphml --hosts",
     "import mininet --topo single,{endpoints}",
     "init first.yaml --force --template trunk --interface wan0",
     "export site",
@@ -40,10 +42,12 @@ COMMANDS = (
     "history site --from t1-1 --to t1-2 --tcp 443",
     # Listings
     "status",
+    "status 10.1.0.10",
     "show",
     *(f"show {noun}" for noun in CATALOG),
     "show interface t1-1",
-    *(f"{noun} list" for noun in ("acl", "group", "node", "link", "host", "vm", "warning", "token")),
+    *(f"{noun} list" for noun in ("acl", "group", "node", "link", "host", "vm", "vpn", "warning", "token")),
+    "vpn config t1-vpn1",
     "acl show site t1-a1",
     "group show site t1",
     "node show site t1-1",
@@ -68,6 +72,7 @@ COMMANDS = (
     # Packets
     "trace t1-1 t1-2 --tcp 443",
     "trace t1-1 t1-2 --send",
+    "trace t1-vpn1 10.129.7.1 --tcp 443",
     "verify site",
     "verify site --from t1-1",
     "verify site --from t1-1 --to t1-2 --probe",
@@ -82,6 +87,9 @@ COMMANDS = (
     "group set site spare group.yaml && group remove site spare",
     "node set site spare node.yaml && node remove site spare",
     "link down s1 s2 && link up s1 s2",
+    "link down s2 s1 --silent && link up s2 s1",
+    "vpn add spare --network t1 && vpn remove spare",
+    "vpn new-key --tenant t1 --yes",
     "token create --role viewer --name spare && token revoke spare",
     "db backup backup.db && db restore backup.db --yes --force",
     "db daily-backup",
@@ -111,7 +119,8 @@ ROUTES = (
         portgroups subnets addresses routers routes nat groups qos meters queues macs
         acls acls:summary acls/names acls/log acl-audits/t1-5
         acl-audits:local?topology=site&interface=t1-5:eth0
-        vpn-clients vms vms:networks migrations connections connections?limit=100
+        interfaces?endpoint=10.1.0.10 vpn-clients topologies/site/vpn-clients/t1-vpn1/config
+        vms vms:networks migrations connections connections?limit=100
         flows flows?limit=100 flows?port=t1-1:eth0 flows/groups flows/ports
         stats/switches stats/flow/{dpid}
         """.split()  # noqa: SIM905  # A list would need a line for each path.
@@ -130,7 +139,7 @@ ROUTES = (
     "POST /trace < trace",
     "POST /stats/flow/{dpid} < filter",
 )
-"""Each request follows its `Link` headers. It has a tenant's token after 'as', and a named body after '<'."""
+"""These are lines for `RunningSite.request`."""
 
 
 def full_path(path: str) -> str:
@@ -150,6 +159,7 @@ METHODS: dict[str, Callable[[Client], object]] = {
     "flows": Client.flows,
     "events": lambda client: next(client.events()),
     "graph": lambda client: list(client.graph("site").edges(data=True)),
+    "vpn_clients": Client.vpn_clients,
     "plan": lambda client: client.plan("changed.yaml"),
     "trace": lambda client: client.trace("t1-1", "t1-2", protocol="tcp", port=443),
     "verify": lambda client: client.verify("site", source="t1-1", to="t1"),
@@ -161,9 +171,11 @@ METHODS: dict[str, Callable[[Client], object]] = {
     "destroy": lambda client: client.destroy("small"),
     "link_down": lambda client: client.link_down("site", "s1", "s2"),
     "link_up": lambda client: client.link_up("site", "s1", "s2"),
+    "add_vpn_client": lambda client: client.add_vpn_client("site", "spare", network="t1"),
+    "remove_vpn_client": lambda client: client.remove_vpn_client("site", "spare"),
 }
 
-METHOD_SEQUENCES = ("apply && destroy", "link_down && link_up")
+METHOD_SEQUENCES = ("apply && destroy", "link_down && link_up", "add_vpn_client && remove_vpn_client")
 
 MAY_BE_SLOW = ("verify site", "verify site --from t1-1 --to t1-2 --probe")
 """These verify a whole site or send probes, so the limit for the usual size does not apply."""
@@ -182,11 +194,6 @@ _REASONS = {
     ),
     "It needs a second host, and does the same work as GET /hosts/{name}/maintenance.": (
         "cluster maintenance",
-    ),
-    "It needs WireGuard, and `vpn` measures a hub with many clients.": (
-        *("vpn add", "vpn config", "vpn list", "vpn new-key", "vpn remove"),
-        *("Client.add_vpn_client", "Client.remove_vpn_client", "Client.vpn_clients"),
-        "GET /topologies/{topology}/vpn-clients/{name}/config",
     ),
     "It changes one row, after the work of GET /warnings.": ("warning accept", "warning withdraw"),
     "It starts or stops the daemon, as `restart` does.": ("up", "down", "run", "sandbox"),

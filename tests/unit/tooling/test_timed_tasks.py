@@ -1,6 +1,7 @@
 """The benchmark `everything` times each command, reading route and method of the client, or says why not."""
 
 import inspect
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
@@ -67,6 +68,7 @@ def test_everything_is_timed_or_exempted() -> None:
 
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_each_seed_gives_a_valid_site_and_one_that_is_ten_times_as_large(seed: int) -> None:
-    usual = load(build_site(Shape.of(seed)))
-    large = build_site(Shape.of(seed).times(10))
-    assert sum(node["kind"] == "namespace" for node in large["nodes"].values()) == 10 * len(usual.endpoints())
+    usual = Counter(node.kind for node in load(build_site(Shape.of(seed))).nodes.values())
+    large = Counter(node["kind"] for node in build_site(Shape.of(seed).times(10))["nodes"].values())
+    assert large["namespace"] == 10 * usual["namespace"]
+    assert large["wireguard"] > 5 * usual["wireguard"] > 0
