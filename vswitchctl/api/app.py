@@ -16,6 +16,7 @@ from vswitchctl.api.host_proxy import Relay
 from vswitchctl.api.middleware.access_control import Guard, calls_of
 from vswitchctl.api.middleware.head import HeadAsGet
 from vswitchctl.api.middleware.idempotency import IdempotencyKeys
+from vswitchctl.api.middleware.priorities import Priorities
 from vswitchctl.api.middleware.stream_errors import ReportStreamErrors
 from vswitchctl.api.middleware.unknown_names import RefuseUnknownNames
 from vswitchctl.api.noun_router import NounRoute
@@ -115,7 +116,7 @@ The routes hold no application state, so several FastAPI applications can share 
 """
 
 MIGRATION_PATHS = (TRANSFER_PATH, MACS_ROUTE)
-"""A VM that is paused or has just arrived waits for these routes, so they are built in advance."""
+"""A VM that is paused or has just arrived waits for these routes, so they are urgent and built early."""
 
 MIN_GZIP_BYTES = 1024
 """The minimum size in bytes of a reply that is compressed. A smaller reply is mostly headers."""
@@ -168,6 +169,7 @@ def create_app(
     app.add_middleware(IdempotencyKeys)
     app.add_middleware(RefuseUnknownNames)
     app.add_middleware(BodyLimit)
+    app.add_middleware(Priorities, urgent_paths=MIGRATION_PATHS)
     app.add_middleware(Guard, api=app, tokens=tokens, limits=limits or ApiLimits())
     app.add_middleware(GZipMiddleware, minimum_size=MIN_GZIP_BYTES, compresslevel=GZIP_LEVEL)
     app.add_middleware(Page)

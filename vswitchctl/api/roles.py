@@ -33,6 +33,9 @@ class Access:
     does a route with `forwards`.
 
     With `queued`, a viewer's GET requests wait for their turn like its plans, because they cost as much.
+
+    By default, a route `gives_way` to urgent work if a viewer may use it. Set that to False if the route
+    reports on that work, and to True for an operator's route that changes nothing.
     """
 
     role: Role | None = None
@@ -40,6 +43,7 @@ class Access:
     members: bool = False
     forwards: bool = False
     queued: bool = False
+    gives_way: bool | None = None
 
     def needs(self, method: str) -> Role:
         return self.role or (Role.VIEWER if method in READ_METHODS else Role.OPERATOR)
@@ -52,11 +56,12 @@ def access[F: Callable[..., Any]](
     members: bool = False,
     forwards: bool = False,
     queued: bool = False,
+    gives_way: bool | None = None,
 ) -> Callable[[F], F]:
     """Return a decorator that sets a route's access rule. Place it below the `@router` decorator."""
 
     def declare(endpoint: F) -> F:
-        setattr(endpoint, _ACCESS_ATTRIBUTE, Access(role, tenants, members, forwards, queued))
+        setattr(endpoint, _ACCESS_ATTRIBUTE, Access(role, tenants, members, forwards, queued, gives_way))
         return endpoint
 
     return declare
@@ -75,6 +80,10 @@ class Call:
     @property
     def role(self) -> Role:
         return self.access.needs(self.method)
+
+    @property
+    def gives_way(self) -> bool:
+        return self.role is Role.VIEWER if self.access.gives_way is None else self.access.gives_way
 
 
 class Calls:

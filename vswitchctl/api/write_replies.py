@@ -24,6 +24,7 @@ from vswitchctl.changes.requests import ChangeRequest
 from vswitchctl.model.consent import Consent
 from vswitchctl.model.views.api_requests import MAX_WRITE_WAIT
 from vswitchctl.model.views.operations import OperationState, OperationView
+from vswitchctl.runtime.priority import urgent
 
 OPERATION_CALLBACK_KEY: Final = "vswitchctl.begun"
 """The ASGI scope key of a callback that must be called when a request starts an operation.
@@ -100,7 +101,8 @@ class Write:
         The status is 200 on success, 502 on failure, and 202 if the reply does not wait for the change to
         finish.
         """
-        operation = await in_thread(self._waiting, start)
+        with urgent():
+            operation = await in_thread(self._waiting, start)
         on_started: Callable[[OperationView], None] | None = self._request.scope.get(OPERATION_CALLBACK_KEY)
         if on_started is not None:
             on_started(operation)

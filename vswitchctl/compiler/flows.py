@@ -12,6 +12,7 @@ from vswitchctl.pipeline.app import App, Part, PartedApp, Parts, ReadingApp, sin
 from vswitchctl.pipeline.inserted_tables import TableLinker
 from vswitchctl.runtime.differences import common_prefix_length
 from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.priority import give_way
 
 Inputs = tuple[Any, ...]
 CachedPart = tuple[Inputs, FlowTable]
@@ -63,6 +64,7 @@ class _AppCompiler:
         inputs = tuple(getattr(switch, name) for name in self._reads)
         if self._last_inputs and same(self._last_inputs, inputs):
             return self._tables
+        give_way()
         parts = list(self._list_parts(switch, inputs))
         part_count = sum(len(part.items) if isinstance(part, Parts) else 1 for part in parts)
         if self._cached_parts:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from vswitchctl.compiler import gc_pause
 from vswitchctl.daemon.heap_size import heap_bytes
+from vswitchctl.runtime.priority import URGENT_WORK
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
 
@@ -69,6 +70,7 @@ class GarbageCollector:
         is_busy = used > QUIET_SECONDS * IDLE_SHARE or self._is_changing()
         if is_busy and time.monotonic() - self._due_since < PATIENCE:
             return QUIET_SECONDS
+        URGENT_WORK.wait()
         gc.unfreeze()
         gc.collect()
         gc.freeze()

@@ -3,6 +3,8 @@
 import math
 from typing import Final
 
+from vswitchctl.runtime.priority import give_way
+
 MAX_STEPS: Final = 300_000
 """The limit for all assertions of one topology."""
 
@@ -20,6 +22,7 @@ class Work:
         self._limit = math.inf
 
     def spend(self, steps: int = 1) -> None:
+        give_way()
         self.steps += steps
         if self.steps > self._limit:
             raise TooMuchWork

@@ -8,7 +8,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -61,6 +61,7 @@ from vswitchctl.reconcile.snapshot import UPLINK_FINDINGS, Fact, Snapshot
 from vswitchctl.reconcile.stale_megaflows import StaleMegaflows
 from vswitchctl.reconcile.watchdog import Activity, watchdog
 from vswitchctl.runtime.memo import Latest
+from vswitchctl.runtime.priority import holding, urgent
 from vswitchctl.topology.queries.number_holders import find_host_zones, numbered_graph
 
 LOG = logging.getLogger(__name__)
@@ -297,14 +298,8 @@ class Loop:
                 raise Unreachable(f"host {self.host} is busy applying changes", "try again later")
             yield
 
-    @contextmanager
-    def try_pause(self, timeout: float) -> Iterator[bool]:
-        is_paused = self.lock.acquire(timeout=timeout)
-        try:
-            yield is_paused
-        finally:
-            if is_paused:
-                self.lock.release()
+    def try_pause(self, timeout: float) -> AbstractContextManager[bool]:
+        return holding(self.lock, timeout)
 
     def flows(self, bridge: str) -> ObservedFlows:
         with self.paused():
@@ -342,7 +337,8 @@ class Loop:
         """Run reconcile passes until `stop` is called. Call this method in a dedicated thread."""
         with watchdog(self.lock, self.host, self._report_hang):
             while self._await_work():
-                self.reconcile()
+                with urgent():
+                    self.reconcile()
 
     def _report_hang(self, reason: str) -> None:
         """Report all topologies as failed because the loop hangs.

@@ -30,7 +30,8 @@ viewers also have their own threads and connections.
 
 The requests of one tenant run one at a time, and so do the plans, traces and questions about the past of one
 viewer token. A viewer's plan compiles in a cache of its own, which is slower but lets the reconcile loop keep
-running. Even for a tenant, lists such as the flows read the whole switch.
+running. Even for a tenant, lists such as the flows read the whole switch. All readers also give way to
+changes (see `priorities.py`).
 
 Audit log
 ---------

@@ -12,6 +12,7 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, caller_of
 from vswitchctl.api.noun_router import noun_router
 from vswitchctl.api.pagination import array
+from vswitchctl.api.roles import access
 from vswitchctl.diagnostics.telemetry.journal import EventBatch, Journal
 from vswitchctl.errors import RetryableError, UserError
 from vswitchctl.model.views.events import SUBJECTS, EventFilter, EventKind, EventView, HostEventView
@@ -155,6 +156,7 @@ def latest_events(
         }
     },
 )
+@access(gives_way=False)
 async def events(
     request: Request,
     host: HostDep,

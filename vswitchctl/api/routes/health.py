@@ -82,6 +82,7 @@ async def object_health(
 
 
 @router.get("/status")
+@access(gives_way=False)
 async def status(
     request: Request,
     host: HostDep,

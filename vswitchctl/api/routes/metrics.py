@@ -15,6 +15,7 @@ from vswitchctl.diagnostics.telemetry.exposition import encode
 from vswitchctl.diagnostics.telemetry.metric_families import REQUESTS
 from vswitchctl.model.views.tokens import TenantName
 from vswitchctl.model.views.top import TopBy, TopView
+from vswitchctl.runtime.priority import giving_way
 
 MAX_TOP_WINDOW = 60.0
 """The maximum duration of a traffic measurement in seconds."""
@@ -86,7 +87,9 @@ async def metrics(request: Request, waiting: WaitingDep, accept: Annotated[str, 
     """
     api_metrics: ApiMetrics = request.app.state.metrics
     tenant = caller_of(request).tenant
-    text, media_type = await in_thread(waiting, lambda: encode(api_metrics.collect(tenant), accept))
+    text, media_type = await in_thread(
+        waiting, lambda: encode(giving_way(api_metrics.collect(tenant)), accept)
+    )
     return Response(text, media_type=media_type)
 
 

@@ -15,6 +15,7 @@ from fastapi.responses import StreamingResponse
 from vswitchctl.api.dependencies import HostDep, WaitingDep, in_thread
 from vswitchctl.api.host import Host
 from vswitchctl.api.noun_router import noun_router
+from vswitchctl.api.roles import access
 from vswitchctl.changes.cluster_progress import ClusterOperations
 from vswitchctl.model.views.operations import OperationState, OperationView
 
@@ -39,6 +40,7 @@ router = noun_router("operations", "/operations")
 
 
 @router.get("/{operation_id}")
+@access(gives_way=False)
 def operation(operation_id: str, host: HostDep) -> OperationView:
     """Return the current state of an operation."""
     return host.operations.get(operation_id)
@@ -57,6 +59,7 @@ def operation(operation_id: str, host: HostDep) -> OperationView:
         }
     },
 )
+@access(gives_way=False)
 async def events(
     operation_id: str, host: HostDep, waiting: WaitingDep, wait: EventsWait = None
 ) -> StreamingResponse:

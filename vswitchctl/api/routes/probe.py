@@ -18,6 +18,7 @@ router = noun_router("trace")
 
 
 @router.post("/probes", operation_id="send_probe")
+@access(gives_way=True)
 async def probe(asked: TraceRequest, request: Request, host: HostDep, waiting: WaitingDep) -> TraceView:
     """Trace a TCP SYN or an echo request, and send it from its source's port unless the trace loses it.
 

@@ -40,11 +40,12 @@ from vswitchctl.cluster.daemons.planned_absence import PlannedAbsence, is_switch
 from vswitchctl.cluster.database.known_members import KnownMembers
 from vswitchctl.errors import NotFound, Unreachable, UserError
 from vswitchctl.model.state.hosts import KEEP_OPEN_HEADER, NDJSON_TYPE, TENANT_HEADER, PeerRequest, StoredHost
-from vswitchctl.model.views.api_requests import ORIGIN_HEADER
+from vswitchctl.model.views.api_requests import ORIGIN_HEADER, READER_HEADER
 from vswitchctl.model.views.tokens import CALLER, acts_for_viewer
 from vswitchctl.pki.directory import Directory
 from vswitchctl.pki.private_file import check_private
 from vswitchctl.pki.reloading import FileBackedCache
+from vswitchctl.runtime.priority import is_reading
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.topology.similar_names import suggest_name
 
@@ -384,6 +385,8 @@ def _request_headers(peer_request: PeerRequest) -> dict[str, str]:
     if caller is not None:
         role, token_id = caller.user
         headers[ORIGIN_HEADER] = f"{role.value} {token_id}".strip()
+    if is_reading():
+        headers[READER_HEADER] = "?1"
     return headers
 
 

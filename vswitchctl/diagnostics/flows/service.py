@@ -26,6 +26,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass
 from vswitchctl.runtime.bridge_requests import ask_bridges
 from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.priority import give_way, giving_way
 
 _NO_DRIFT: Drift = ""
 
@@ -105,7 +106,7 @@ class FlowService:
         lines = AppLines(names, lambda bridge: self._loop.at(bridge).openflow.datapath_id(bridge))
         selected = sort_and_paginate(self._find_flows(bridges, query, selection, last, among), query, earlier)
         viewer = FlowViewer(names, last.desired.cookies, earlier)
-        return map(lines.add_to, map(viewer.view, selected))
+        return map(lines.add_to, map(viewer.view, giving_way(selected)))
 
     def _find_flows(
         self,
@@ -116,6 +117,7 @@ class FlowService:
         among: Container[FlowPlace] | None,
     ) -> Iterator[FoundFlow]:
         """Read the flows from the switch immediately, and return an iterator that filters them lazily."""
+        give_way()
         dumps = ask_bridges(self._reads, bridges) if query.source != "desired" else {}
 
         def flows_with_drift(bridge: str) -> Iterator[tuple[CountedFlow, Drift]]:
@@ -129,7 +131,7 @@ class FlowService:
             return ((with_zero_counters(key, value), _NO_DRIFT) for key, value in desired.entries())
 
         def matching_flows() -> Iterator[FoundFlow]:
-            for bridge in bridges:
+            for bridge in giving_way(bridges):
                 # `whole_table` shows which flows shadow others. A diff does not exclude shadowed flows.
                 whole_table: Iterable[tuple[FlowKey, FlowValue]] | None = None
                 if query.source == "observed":

@@ -40,6 +40,7 @@ from vswitchctl.pipeline.cookies import owners_of
 from vswitchctl.pipeline.datapath_text import ports_by_bridge
 from vswitchctl.pipeline.trace_text import TraceStep
 from vswitchctl.reconcile.passes import Outcome
+from vswitchctl.runtime.priority import give_way
 from vswitchctl.topology.resolved.lookup import named_nodes
 
 API = "/api/v1"
@@ -110,6 +111,7 @@ class Hosts:
 
         Raise UserError if the command is rejected, and Unreachable if the host does not reply.
         """
+        give_way()
         host = self._remote_host_by_bridge.get(bridge)
         if host is None:
             self.faults.require_running(self.names.host)

@@ -19,6 +19,9 @@ The environment variable VSWITCHCTL_TIME_SCALE, which scales timeouts, does not 
 ORIGIN_HEADER: Final = "Vswitchctl-Origin"
 """The HTTP header in which a daemon names the role and the token ID of the user behind a request."""
 
+READER_HEADER: Final = "Vswitchctl-Reader"
+"""The HTTP header with which a daemon says that its request may wait for the other host's urgent work."""
+
 USER_HEADER: Final = "Vswitchctl-User"
 """The HTTP header in which a client on the Unix socket sends the user's login name.
 

@@ -19,6 +19,7 @@ from vswitchctl.reconcile.handle import LoopHandle
 from vswitchctl.reconcile.passes import Pass, PassChanges, Watcher
 from vswitchctl.reconcile.snapshot import PREDICTED_TOPOLOGIES
 from vswitchctl.runtime.memo import same
+from vswitchctl.runtime.priority import urgent
 from vswitchctl.runtime.time_scale import scaled
 from vswitchctl.runtime.worker import Worker
 from vswitchctl.vms.migration.arrived_vms import ArrivedVms
@@ -102,7 +103,8 @@ class MigrationCoordinator(Watcher):
 
     def _evaluate_or_reset(self) -> float | None:
         try:
-            return self._evaluate()
+            with urgent():
+                return self._evaluate()
         except Exception:
             self._vm_states.forget_changes()
             raise
