@@ -43,10 +43,10 @@ def _list_entrances(hubs: list[Hub]) -> set[tuple[int, str]]:
 
 def describe_ports(plan: HostPlan) -> Iterator[WarningView]:
     """Name the port of each hub that gets a new key of a client or a new port."""
+    former_hubs = [] if plan.before is None else hubs_on(plan.before, plan.host)
+    former_entrances = _list_entrances(former_hubs)
     for hub in hubs_on(plan.stored, plan.host):
-        if plan.before is not None and _list_entrances([hub]) <= _list_entrances(
-            hubs_on(plan.before, plan.host)
-        ):
+        if _list_entrances([hub]) <= former_entrances:
             continue
         entity = Section.TENANTS.id(hub.tenant)
         yield WarningView(
