@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.commands import inside, run
 from tests.support.daemon.stack import Stack
-from tests.support.scenarios.vpn import HOST_ADDRESS, Internet, addresses_in, internet
+from tests.support.scenarios.vpn import DESK, HOST_ADDRESS, OFFICE_SUBNETS, Internet, addresses_in, internet
 from tests.support.traffic.frames import socket_in
 from tests.support.waiting import until
 from vswitchctl.client import Client
@@ -191,28 +191,21 @@ def test_a_client_gets_only_what_verify_says_whatever_it_configures(stack: Stack
 
 
 def test_an_office_and_the_vms_reach_each_other(stack: Stack, net: Internet, tmp_path: Path) -> None:
-    subnets = ("--subnet", "192.168.7.0/24", "--subnet", "fd00:7::/64")
+    subnets = [f"--subnet={subnet}" for subnet in OFFICE_SUBNETS]
     add(stack, "alice")
     router = net.connect("router", add(stack, "office", *subnets, "--acl", "ssh", "--acl", "vpn-red"))
-    desk = net.machine("desk")
-    inside("ip", "link", "add", "lan", "up", "type", "veth", "peer", "lan", "netns", desk, namespace=router)
-    inside("ip", "link", "set", "lan", "up", namespace=desk)
-    inside("sysctl", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1", namespace=router)
-    for vm, prefix, length in zip(VM1, ("192.168.7.", "fd00:7::"), (24, 64), strict=True):
-        for namespace, number in ((router, 1), (desk, 5)):
-            inside("ip", "address", "add", f"{prefix}{number}/{length}", "dev", "lan", namespace=namespace)
-        inside("ip", "route", "add", "default", "via", f"{prefix}1", namespace=desk)
+    desk = net.add_desk(router)
+    for vm, address in zip(VM1, DESK, strict=True):
         until_connects(desk, "vm1", vm)
-        until_connects("vm1", desk, f"{prefix}5")
-        assert not connects("vm1", desk, f"{prefix}5", 80)
+        until_connects("vm1", desk, address)
+        assert not connects("vm1", desk, address, 80)
         with socket_at("vm1", vm) as listener, socket_at(desk, vm) as download:
             listener.bind((vm, 81))
             listener.listen()
             download.settimeout(scaled(10))
             download.connect((vm, 81))
-            with listener.accept()[
-                0
-            ] as upload:  # Full segments need "packet too big" from the office's port.
+            upload, _ = listener.accept()
+            with upload:  # Full segments need "packet too big" from the office's port.
                 upload.sendall(bytes(20_000))
             assert len(download.makefile("rb").read()) == 20_000
     assert "192.168.7.0/24" in stack.cli("vpn", "config", "alice")
@@ -269,6 +262,35 @@ def test_a_removed_key_stays_out(stack: Stack, net: Internet, tmp_path: Path) ->
 
     stack.cli("vpn", "add", "alice", "--key", old_key)
     until_connects(laptop, "vm1", VM1[0])
+
+
+def test_a_key_is_revoked_for_good_while_another_change_awaits_confirmation(
+    stack: Stack, net: Internet, tmp_path: Path
+) -> None:
+    laptop = net.connect("laptop", add(stack, "alice"))
+    for name in ("bob", "carol", "dave"):
+        stack.cli("vpn", "add", name, "--network", "vms", "--key", generate_pair().public)
+    until_connects(laptop, "vm1", VM1[0])
+    before = keys_of(stack)
+    (daves_line,) = (line for line in stack.cli("export").splitlines() if "dave" in line)
+    apply_edited(stack, tmp_path, daves_line, "", "--confirm", "3600")
+    apply_edited(stack, tmp_path, before["bob"], generate_pair().public, "--confirm", "3600")
+    deadline = stack.get("/topologies/vp/history")[-1]["confirm_by"]
+
+    stack.cli("vpn", "remove", "alice")
+    assert not arrives(laptop, "vm1", VM1[0])
+    stack.cli("vpn", "remove", "bob")
+    add(stack, "carol", "--replace")
+    carols_key = keys_of(stack)["carol"]
+    assert "vswitchctl confirm vp" in stack.call("vpn", "remove", "dave").stderr
+    assert "vswitchctl confirm vp" in stack.call("vpn", "add", "erin", "--network", "vms").stderr
+    assert stack.get("/topologies/vp/history")[-1]["confirm_by"] == deadline
+
+    apply_edited(stack, tmp_path, "The comments stay", "Time is up", "--no-wait", "--confirm", "1")
+    until(lambda: stack.get("/topologies/vp/history")[-1]["by_timer"], "the timer rolls the changes back")
+    until(lambda: stack.in_sync("vp"), "the rollback is in effect")
+    assert keys_of(stack) == {"alice": "", "bob": "", "carol": carols_key, "dave": before["dave"]}
+    assert not arrives(laptop, "vm1", VM1[0])
 
 
 def test_the_timer_of_a_restored_change_revives_no_key(stack: Stack, net: Internet, tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 from playwright.sync_api import expect
 
 from tests.support.browser import chromium, open_page, rows, served_ui, show
-from tests.support.browser_editor import button, check_view
+from tests.support.browser_editor import apply_and_keep, button, check_view, preview
 from tests.support.daemon.stack import Stack
 from tests.support.scenarios.outsiders import reaches
 from tests.support.scenarios.vpn import internet
@@ -58,9 +58,7 @@ def test_an_operator_adds_and_removes_a_client(stack: Stack, tmp_path: Path) -> 
         assert stack.cli("export") == SITE
 
 
-def test_a_change_that_timed_out_brings_a_removed_key_back_only_on_request(
-    stack: Stack, tmp_path: Path
-) -> None:
+def test_no_text_of_the_history_brings_a_removed_key_back(stack: Stack, tmp_path: Path) -> None:
     file = tmp_path / "home.yaml"
     key = generate_pair().public
     file.write_text(SITE)
@@ -71,9 +69,25 @@ def test_a_change_that_timed_out_brings_a_removed_key_back_only_on_request(
     until(lambda: stack.get("/topologies/home/history")[-1]["by_timer"], "the timer rolls the change back")
     stack.cli("vpn", "remove", "alice")
     with served_ui("ui", env=stack.env) as link, chromium() as browser, open_page(browser, link) as page:
-        show(page, "history")
-        button(rows(page, "History").filter(has_text="timed out"), "Roll back…").click()
         dialog = page.get_by_role("dialog")
+
+        def apply_without_the_key() -> None:
+            expect(dialog).to_contain_text(f"does not get the key {key} back")
+            apply_and_keep(page)
+            assert [(client["name"], client["key"]) for client in stack.json("vpn", "list")] == [
+                ("alice", "")
+            ]
+            assert key not in stack.cli("export")
+
+        show(page, "history")
+        timed_out = rows(page, "History").filter(has_text="home").filter(has_text="timed out")
+        button(timed_out, "Diff").click()
+        button(dialog, "Open in the editor").click()
+        preview(page)
+        apply_without_the_key()
+
+        stack.cli("destroy", "home", "--yes")
+        show(page, "history")
+        button(timed_out, "Roll back…").click()
         expect(dialog).to_contain_text("comes back only with a timer")
-        expect(button(dialog, "Apply")).to_be_disabled()
-        expect(dialog).to_contain_text("VPN client alice would get its removed key back")
+        apply_without_the_key()

@@ -1,4 +1,4 @@
-"""Keep a rollback from giving a VPN client a key back that has been removed since."""
+"""Keep a rollback, or an edit of an old text, from giving a VPN client a removed key back."""
 
 from collections.abc import Mapping
 
@@ -12,6 +12,12 @@ from vswitchctl.topology.queries.vpn import vpn_clients
 
 def list_keys(topology: Topology) -> dict[str, str]:
     return {name: node.key for name, node in vpn_clients(topology).items() if node.key}
+
+
+def list_removed_keys(before: Topology, after: Topology) -> dict[str, str]:
+    """Return the keys that only `before` has, by the names of their clients."""
+    valid = set(list_keys(after).values())
+    return {name: key for name, key in list_keys(before).items() if key not in valid}
 
 
 def find_revoked(past: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str | None]:

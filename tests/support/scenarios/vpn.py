@@ -3,12 +3,15 @@
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from ipaddress import ip_network
 from pathlib import Path
 
 from tests.support.commands import inside, run
 from tests.support.scenarios.outsiders import outsider
 
 HOST_ADDRESS = "192.0.2.1"
+OFFICE_SUBNETS = ("192.168.7.0/24", "fd00:7::/64")
+DESK = ("192.168.7.5", "fd00:7::5")
 
 # wg-quick passes the key DNS to this program. `ip netns exec` gives each laptop a resolv.conf of its own.
 RESOLVCONF = """#!/bin/sh
@@ -57,6 +60,22 @@ class Internet:
         self.run_on(name, "wg-quick", "up", str(file))
         self._stack.callback(inside, "ip", "link", "del", file.stem, namespace=name, check=False)
         return name
+
+    def add_desk(self, router: str) -> str:
+        """Return the machine that has the addresses `DESK` behind the router of an office."""
+        desk = self.machine("desk")
+        inside(
+            "ip", "link", "add", "lan", "up", "type", "veth", "peer", "lan", "netns", desk, namespace=router
+        )
+        inside("ip", "link", "set", "lan", "up", namespace=desk)
+        inside("sysctl", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1", namespace=router)
+        for subnet in map(ip_network, OFFICE_SUBNETS):
+            for namespace, address in ((router, subnet[1]), (desk, subnet[5])):
+                inside(
+                    "ip", "address", "add", f"{address}/{subnet.prefixlen}", "dev", "lan", namespace=namespace
+                )
+            inside("ip", "route", "add", "default", "via", str(subnet[1]), namespace=desk)
+        return desk
 
     def run_on(self, name: str, *argv: str) -> str:
         """Run a program with the machine's own resolv.conf."""

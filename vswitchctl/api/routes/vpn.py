@@ -1,5 +1,6 @@
 """API routes that list, add and remove the clients that connect with WireGuard."""
 
+from collections.abc import Iterable
 from functools import partial
 
 from fastapi import Request, Response
@@ -13,9 +14,11 @@ from vswitchctl.api.peer_plans import PlanRequest
 from vswitchctl.api.plan_all_hosts import plan_on_hosts
 from vswitchctl.api.roles import access
 from vswitchctl.api.write_replies import WRITE_ROUTE_OPTIONS, Accept, ChangeDep, Write
+from vswitchctl.errors import Conflict
 from vswitchctl.intent.topologies.concurrent_writes import refuse_outdated
 from vswitchctl.model.document.value_types import Name
 from vswitchctl.model.state.hosts import PeerRequest
+from vswitchctl.model.state.intent import Unconfirmed
 from vswitchctl.model.views.operations import OperationView
 from vswitchctl.model.views.plan import PlanView
 from vswitchctl.model.views.tokens import Role
@@ -67,7 +70,10 @@ async def put_vpn_client(
 
 @router.delete(CLIENT, **WRITE_ROUTE_OPTIONS)
 async def delete_vpn_client(topology: str, name: str, write: ChangeDep, accept: Accept = ()) -> Response:
-    """Remove a VPN client from the stored topology file, which ends its connections."""
+    """Remove a VPN client from the stored topology file, which ends its connections.
+
+    This also works while another change awaits confirmation, whose rollback then leaves the key out.
+    """
     return await write.answer(partial(_store, write, topology, name, None, accept))
 
 
@@ -77,6 +83,8 @@ def _store(
     host = write.host
     stored = host.inventory.stored(topology)
     refuse_outdated(topology, write.expected(topology), stored.generation)
+    if client is None and name not in stored.topology.nodes:
+        _refuse_if_returning(host.store.unconfirmed(), topology, name)
     asked, before, text = host.vpn.edit(stored, name, client)
     if client is not None:
         host.vpn.prepare_hub(stored, asked.document.topology, name)
@@ -90,6 +98,16 @@ def _store(
         text_matches=unchanged,
         origin="edit",
     )
+
+
+def _refuse_if_returning(changes: Iterable[Unconfirmed], topology: str, name: str) -> None:
+    """Do not say that a client is unknown while the timer may still bring it back."""
+    for change in changes:
+        if change.topology == topology and name in dict(change.vpn_keys):
+            raise Conflict(
+                f"client '{name}' has no access now, but the change that has removed it is not confirmed yet",
+                f"to keep it out, run 'vswitchctl confirm {topology}', or remove it after the rollback",
+            )
 
 
 @router.post("/topologies/{topology}/tenants/{tenant}/vpn-key")

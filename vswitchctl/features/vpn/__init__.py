@@ -19,7 +19,12 @@ on the key, so a changed key loses its wire before the flows change. The setting
 it routes anything into a new wire, and the key is part of the holder of the client's conntrack zone.
 
 A rollback and a restore bring a removed client back without its key, so that the rules that name it stay
-valid (`topology/revoked_keys.py`).
+valid (`topology/revoked_keys.py`). The daemon cannot tell whether a text in the web UI's editor began as an
+old generation, so it treats each edit in the same way, for all keys in the history.
+
+A revocation cannot wait for another user's confirmation, and must not give it either. It therefore leaves a
+running timer as it is. The timer's record lists the keys that the unconfirmed changes themselves have
+removed, and its rollback brings back no others.
 
 The key of the hub
 ------------------

@@ -28,6 +28,7 @@ from vswitchctl.topology.editing.file_edits import edit_text
 from vswitchctl.topology.editing.line_ends import BYTE_ORDER_MARK
 from vswitchctl.topology.load import load_yaml
 from vswitchctl.topology.queries.vpn import hub_name, list_hubs, vpn_clients
+from vswitchctl.topology.revoked_keys import list_removed_keys
 from vswitchctl.topology.similar_names import suggest_name
 from vswitchctl.topology.standalone_nodes import standalone_nodes
 
@@ -139,7 +140,9 @@ class VpnService:
         if loaded.errors or loaded.topology is None:
             raise InvalidTopology(loaded.errors)
         document = TopologyDocument(topology=loaded.topology, sources=loaded.sources)
-        return EditedFile(DocumentRequest(document, is_edit=True), before, text)
+        revokes = wanted is None or name in list_removed_keys(stored.topology, loaded.topology)
+        request = DocumentRequest(document, is_edit=True, revoked_client=name if revokes else "")
+        return EditedFile(request, before, text)
 
     def prepare_hub(self, stored: Stored, after: Topology, name: str) -> None:
         """Make sure that a new client can get a configuration. Only a hub without clients gets a new key."""

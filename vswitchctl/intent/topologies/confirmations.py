@@ -3,8 +3,8 @@
 Each pending change has a row in the table Confirmation. The transactions that apply, confirm or roll back the
 change also insert or delete that row, and the change's timer in the table Cluster_Record.
 
-The row has the deadline and the last confirmed
-generation. Both the confirmation and the rollback delete that row, so only one of them can succeed.
+The row has the deadline and the last confirmed generation. Both the confirmation and the rollback delete that
+row, so only one of them can succeed.
 """
 
 import json
@@ -50,20 +50,22 @@ def unconfirmed(tables: Any) -> Iterator[Unconfirmed]:
     """Yield every unconfirmed topology change. The caller must hold the database replica's lock."""
     for row in tables[CONFIRMATION].rows.values():
         until = datetime.fromtimestamp(row.until / 1000, UTC)
-        yield Unconfirmed(row.topology, row.generation, row.back, until, row.host, _find_timer(tables, row))
+        change = Unconfirmed(row.topology, row.generation, row.back, until, row.host)
+        yield _with_timer(tables, change, row.until)
 
 
-def _find_timer(tables: Any, confirmation: Any) -> RollbackTimer | None:
-    """Return the timer of a confirmation. The deadline must match, because a restore leaves timers behind."""
+def _with_timer(tables: Any, change: Unconfirmed, until: int) -> Unconfirmed:
+    """Add the record of a change's timer. The deadline must match, because a restore leaves timers behind."""
     for row in tables[CLUSTER_RECORD].rows.values():
-        if row.kind == ROLLBACK_TIMER and row.name == confirmation.topology:
-            with suppress(
-                ValueError, TypeError, KeyError
-            ):  # Without its timer, a change expires by the date.
+        if row.kind == ROLLBACK_TIMER and row.name == change.topology:
+            # Without its timer, a change expires by the date.
+            with suppress(ValueError, TypeError, KeyError):
                 record = json.loads(row.record)
-                if record["until"] == confirmation.until:
-                    return RollbackTimer(int(record["seconds"]), str(record["boot"]), float(record["due"]))
-    return None
+                if record["until"] == until:
+                    timer = RollbackTimer(int(record["seconds"]), str(record["boot"]), float(record["due"]))
+                    keys = tuple((str(client), str(key)) for client, key in record.get("vpn_keys", ()))
+                    return change._replace(timer=timer, vpn_keys=keys)
+    return change
 
 
 def unconfirmed_at(tables: Any, topology: str, generation: int) -> Unconfirmed | None:
@@ -125,26 +127,37 @@ def start_confirmation_operations(
 
     If an earlier change (`waiting`) is still unconfirmed, the new timer covers both changes.
     """
-    # `back` is the generation that a rollback restores, or 0 if the rollback destroys the topology.
-    back = fresh.back if waiting is None else waiting.back
-    if back and fresh.generation - back >= MAX_GENERATIONS:
+    if waiting is not None:
+        fresh = fresh._replace(back=waiting.back, vpn_keys=waiting.vpn_keys + fresh.vpn_keys)
+    until = datetime.fromtimestamp(time.time() + seconds, UTC)
+    timer = RollbackTimer(seconds, boot_id(), since_boot() + seconds)
+    return _replace_operations(waiting, fresh._replace(until=until, timer=timer))
+
+
+def revocation_operations(waiting: Unconfirmed, generation: int, client: str) -> list[Operation]:
+    """Return the operations that keep a timer running in a generation that revokes a VPN client's key."""
+    keys = tuple((name, key) for name, key in waiting.vpn_keys if name != client)
+    return _replace_operations(waiting, waiting._replace(generation=generation, vpn_keys=keys))
+
+
+def _replace_operations(waiting: Unconfirmed | None, change: Unconfirmed) -> list[Operation]:
+    if change.back and change.generation - change.back >= MAX_GENERATIONS:
         refuse_unconfirmed(waiting)  # The history is too short to roll back one more change.
-    until = int((time.time() + seconds) * 1000)
+    until = round(change.until.timestamp() * 1000)
     row = {
-        "topology": fresh.topology,
-        "generation": fresh.generation,
-        "back": back,
-        "host": fresh.host,
+        "topology": change.topology,
+        "generation": change.generation,
+        "back": change.back,
+        "host": change.host,
         "until": until,
     }
-    timer = RollbackTimer(seconds, boot_id(), since_boot() + seconds)
-    record = json.dumps({"until": until, **timer._asdict()})
-    timer_row = {"kind": ROLLBACK_TIMER, "name": fresh.topology, "record": record}
-    return [
-        *end_confirmation_operations(waiting, fresh.topology),
-        {"op": "insert", "table": CONFIRMATION, "row": row},
-        {"op": "insert", "table": CLUSTER_RECORD, "row": timer_row},
-    ]
+    operations = end_confirmation_operations(waiting, change.topology)
+    operations.append({"op": "insert", "table": CONFIRMATION, "row": row})
+    if change.timer is not None:
+        record = json.dumps({"until": until, **change.timer._asdict(), "vpn_keys": change.vpn_keys})
+        timer_row = {"kind": ROLLBACK_TIMER, "name": change.topology, "record": record}
+        operations.append({"op": "insert", "table": CLUSTER_RECORD, "row": timer_row})
+    return operations
 
 
 def end_confirmation_operations(waiting: Unconfirmed | None, topology: str) -> list[Operation]:

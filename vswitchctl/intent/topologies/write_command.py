@@ -29,6 +29,7 @@ from vswitchctl.intent.topologies.confirmations import (
     end_confirmation_operations,
     refuse_unconfirmed,
     require_unconfirmed,
+    revocation_operations,
     start_confirmation_operations,
     unconfirmed_at,
 )
@@ -78,6 +79,7 @@ from vswitchctl.model.views.api_requests import ACTING
 from vswitchctl.topology.addresses.automatic import changed_addresses
 from vswitchctl.topology.change_set import SECTIONS, ChangeSet, flat_sources, source_changes
 from vswitchctl.topology.object_reuse import POLICY_SECTIONS, shares_layout
+from vswitchctl.topology.revoked_keys import list_removed_keys
 from vswitchctl.topology.upgrade_keys import as_written
 
 
@@ -105,6 +107,8 @@ class TopologyWrite:
     """True for an automatic rollback, which raises NotFound if the change has been confirmed."""
     announce: Callable[[Stored], None] | None = None
     """Gets a new generation just before each attempt to store it, and must not block."""
+    revoked_client: str = ""
+    """The VPN client whose key is revoked. A running timer continues, and does not bring that key back."""
 
 
 class Written(NamedTuple):
@@ -169,7 +173,7 @@ class WriteCommand(UserWrite):
         rows, shifts, sources = self._build_rows(written, written_before, old_rows, generation, old_revision)
         after = replace(prepared.after, generation=generation, sources=sources)
 
-        transaction = self._confirmation_operations(waiting, old_generation, generation)
+        transaction = self._confirmation_operations(waiting, old_generation, before, after)
         rows_differ = rows != old_rows
         revision = old_revision + 1 if rows_differ else old_revision
         if rows_differ:
@@ -283,7 +287,7 @@ class WriteCommand(UserWrite):
         refuse_outdated(self._name, request.expected_generation, generation)
         if request.unconfirmed:
             require_unconfirmed(waiting, self._name)
-        elif request.confirm is None and request.rolled_back_to is None:
+        elif request.confirm is None and request.rolled_back_to is None and not request.revoked_client:
             refuse_unconfirmed(waiting)
 
     def _shift_lines(self, change: ChangeSet, after: Stored, old_rows: Part | None) -> _ShiftedChange:
@@ -312,18 +316,24 @@ class WriteCommand(UserWrite):
             return False
         return can_edit_rows(change, before, after)
 
-    def _confirmation_operations(self, waiting: Unconfirmed | None, old: int, new: int) -> list[Operation]:
+    def _confirmation_operations(
+        self, waiting: Unconfirmed | None, old: int, before: Stored | None, after: Stored
+    ) -> list[Operation]:
         """Return the OVSDB operations that start, extend or cancel the timer for an automatic rollback.
 
-        `old` and `new` are the topology's version numbers before and after the write.
+        `old` is the topology's generation before the write, which is known even if `before` is unreadable.
         """
+        new = after.generation
         confirm = self._request.confirm
         if confirm is not None and (waiting is not None or new != old):
-            # The deadline is computed from `confirm`, so `until` is only a placeholder.
+            removed = {} if before is None else list_removed_keys(before.topology, after.topology)
+            placeholder = datetime.now(UTC)  # The deadline is computed from `confirm`.
             fresh = Unconfirmed(
-                self._name, generation=new, back=old, until=datetime.now(UTC), host=self._host
+                self._name, new, old, placeholder, self._host, vpn_keys=tuple(removed.items())
             )
             return start_confirmation_operations(waiting, fresh, confirm)
+        if waiting is not None and self._request.revoked_client:
+            return revocation_operations(waiting, new, self._request.revoked_client)
         if waiting is not None and confirm is None and self.is_document:
             return end_confirmation_operations(waiting, self._name)
         return []

@@ -319,20 +319,11 @@ export async function draftOfGeneration(topology: string, generation: number): P
   return { ...(await loadFile(topology, generation)), base, timedOut: hasTimedOut ? generation : undefined };
 }
 
-/** Unlike the plan of a `rollback`, the text of a generation has the keys of removed VPN clients. */
-function withReturningKeys(proposal: Proposal, rollback: Proposal["plan"]): Proposal {
-  const texts = (rollback.warning_details ?? [])
-    .filter(({ code }) => code === "vpn-key-left-out")
-    .map(({ entity }) => `VPN client ${entity.replace("nodes/", "")} would get its removed key back.`);
-  if (texts.length) proposal.harms?.push({ label: "Admit these keys again", texts });
-  return proposal;
-}
-
 export async function proposeRollback(topology: string, generation: number): Promise<Proposal> {
   const history = await loadHistory(topology);
-  const plan = await planDocument(await loadDocument(topology, generation));
   if (isOperator.value && history.some((change) => change.generation === generation && change.timed_out))
-    return withReturningKeys(await proposeDraft(await draftOfGeneration(topology, generation)), plan);
+    return proposeDraft(await draftOfGeneration(topology, generation));
+  const plan = await planDocument(await loadDocument(topology, generation));
   const [before, after] = isOperator.value
     ? await Promise.all([plan.generation ? loadFile(topology) : undefined, loadFile(topology, generation)])
     : [];
