@@ -30,6 +30,9 @@ BENCHMARKS: Final = ("tests/bench/test_small.py", "tests/migration/test_quicksta
 NEIGHBOUR_TESTS: Final = ("tests/kernel/test_apparmor.py", "tests/kernel/test_network_managers.py")
 """These tests need programs that are downloaded first, and a kernel that has booted with AppArmor."""
 
+PACKAGE_TEST: Final = "tests/kernel/test_installed_vpn.py"
+"""This test needs the package, and a kernel of its own, because it unloads a module."""
+
 
 @dataclass(frozen=True, order=True)
 class Unit:
@@ -98,7 +101,7 @@ class Unit:
     @property
     def group(self) -> tuple[str, str, str, bool]:
         """Return what the units of one process must have in common. Each folder has its own fixtures."""
-        if self.is_script:
+        if self.is_script or self.path == PACKAGE_TEST:
             return self.path, self.tier, self.datapath, self.alone
         folder = "neighbours" if self.path in NEIGHBOUR_TESTS else self.path.split("/")[1]
         if folder in QUICK_FOLDERS:
@@ -145,6 +148,8 @@ def command_for(units: Sequence[Unit], directory: Path, options: Sequence[str] =
         if first.path in NEIGHBOUR_TESTS:
             prepare = 'scripts/prepare-installed --neighbours && exec "$@"'
             machine = ["sh", "-c", prepare, "sh", *machine, "--apparmor"]
+        elif first.path == PACKAGE_TEST:
+            machine = ["sh", "-c", 'scripts/prepare-installed && exec "$@"', "sh", *machine]
         return [*machine, "scripts/isolated", *pytest, "--datapath=kernel", "--unit-report=/out/report"]
     pytest += ["--datapath=userspace", f"--unit-report={directory / 'report'}"]
     # The tests of the installation are not isolated, because pip and npm download packages.

@@ -188,9 +188,9 @@ def _namespace_rules(names: list[str]) -> Iterator[Rule]:
                 yield Rule(denied, call, (seccomp.has_bits(position, flag),))
 
 
-def assert_confined(pid: int) -> None:
+def assert_confined(pid: int, proc: Path = Path("/proc")) -> None:
     """Check in /proc that the kernel applies the unit's limits to a process."""
-    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    lines = (proc / str(pid) / "status").read_text().splitlines()
     status = {name: value.strip() for name, _, value in (line.partition(":") for line in lines)}
     settings = unit_settings()
     assert status["Umask"] == settings["UMask"][-1]
