@@ -8,7 +8,7 @@ from vswitchctl.model.document.topology import Topology
 from vswitchctl.reachability.addresses import EVERY_ADDRESS, LINK_LOCAL, subnets
 from vswitchctl.reachability.filters import Filter, Remote
 from vswitchctl.reachability.ranges import NOTHING, Ranges
-from vswitchctl.reachability.rulings import Rulings
+from vswitchctl.reachability.rulings import rulings_of
 from vswitchctl.reachability.stations import declared_stations
 from vswitchctl.topology.queries.dns_names import closed_subnets
 
@@ -41,8 +41,8 @@ class RuleComparison:
     def __init__(self, old: Topology, new: Topology) -> None:
         self._old = old
         self._new = new
-        self._old_policy = Rulings(old).policy
-        self._new_policy = Rulings(new).policy
+        self._old_policy = rulings_of(old).policy
+        self._new_policy = rulings_of(new).policy
 
     def compare(self, old_acls: tuple[str, ...], new_acls: tuple[str, ...]) -> Narrowing:
         found = Narrowing()
