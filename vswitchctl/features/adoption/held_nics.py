@@ -8,6 +8,7 @@ from vswitchctl.compiler.vm_nics import vm_nics
 from vswitchctl.drivers.libvirt.hooks import has_qemu_driver, read_held_nics, write_held_nics
 from vswitchctl.model.derived import Appended, derived, derived_index
 from vswitchctl.model.document.interfaces import Interface
+from vswitchctl.model.document.networks import Network
 from vswitchctl.model.document.node_index import index_nodes, nodes_of_type
 from vswitchctl.model.document.nodes import Bridge, Vm
 from vswitchctl.model.document.topology import Topology
@@ -21,7 +22,6 @@ from vswitchctl.reconcile.host_setting import HostSetting, Problem, SettingInput
 from vswitchctl.topology.joined_nics import find_port_group
 from vswitchctl.topology.queries.adopted import (
     adopted_networks,
-    has_rules,
     has_rules_beyond,
     list_external_bridges,
     open_acls,
@@ -42,10 +42,12 @@ class HeldNics(HostSetting[str, str]):
 
     def desired(self, inputs: SettingInputs) -> dict[str, Wanted[str]]:
         wanted = {}
+        domains = inputs.domains
         for name, stored in inputs.intent.items():
             if owner := find_owner(stored):
-                others = "" if inputs.domains.silent else _describe_other_vms(stored, inputs.domains)
-                wanted[name] = Wanted(others + _describe_held_nics(stored), owner)
+                open_names = open_acls(stored.declared)
+                others = "" if domains.silent else _describe_other_vms(stored, domains, open_names)
+                wanted[name] = Wanted(others + _describe_held_nics(stored, open_names), owner)
         return wanted
 
     def read(self, wanted: Mapping[str, str], inputs: SettingInputs) -> Mapping[str, str]:
@@ -68,20 +70,23 @@ def find_owner(stored: Stored) -> Owner | None:
     return None if entity is None else Owner(stored.declared.name, entity)
 
 
-@derived("networks", "nodes", "links", "acls")
 def list_held(declared: Topology) -> Mapping[EntityId, tuple[str, str]]:
     """Return the adopted networks whose port groups have rules, and the declared NICs that have some.
 
     The values are the node and the MAC address of a NIC, and are empty for a network.
     """
+    return _list_held(declared, open_acls(declared))
+
+
+@derived("networks", "nodes", "links")
+def _list_held(declared: Topology, open_names: frozenset[str]) -> Mapping[EntityId, tuple[str, str]]:
     held = {}
     for name in adopted_networks(declared):
-        if any(is_held for is_held, _ in _list_groups(declared, name)):
+        if any(is_held for is_held, _ in _list_groups(declared.networks[name], open_names)):
             held[Section.NETWORKS.id(name)] = "", ""
     nics = _list_declared_nics(declared)
     other_ends = _find_other_ends(declared) if nics else {}
     bridges = nodes_of_type(declared, Bridge)
-    open_names = open_acls(declared)
     for end, entity, place, interface in nics:
         # The daemon plugs a NIC only into its own bridges, so nothing would end the wait of another.
         if other_ends.get(end) in bridges and has_rules_beyond(open_names, interface):
@@ -117,26 +122,27 @@ def _find_other_ends(_: Topology, appended: Appended[dict[str, str]]) -> dict[st
     return other_ends
 
 
-def _list_groups(declared: Topology, name: str) -> Iterator[tuple[bool, str]]:
+def _list_groups(network: Network, open_names: frozenset[str]) -> Iterator[tuple[bool, str]]:
     """Yield whether each port group of an adopted network has rules. The name '' stands for all others."""
-    network = declared.networks[name]
     for group in (*network.portgroups, "") if network.libvirt else ():
         _, settings = find_port_group(network, group)
-        yield settings is not None and has_rules(declared, settings), group
+        yield settings is not None and has_rules_beyond(open_names, settings), group
 
 
-@derived("networks", "nodes", "links", "acls", stored=("document",), versions=1)
-def _describe_held_nics(stored: Stored) -> str:
+@derived("networks", "nodes", "links", stored=("document",), versions=1)
+def _describe_held_nics(stored: Stored, open_names: frozenset[str]) -> str:
     """Name a declared NIC only by its MAC address, so that it also waits after its VM was renamed."""
-    held = list_held(stored.declared).values()
+    held = _list_held(stored.declared, open_names).values()
     lines = [f"hold\t{_ANY_SOURCE}\taddress='{mac}'\n" for _, mac in held if mac]
     for name in adopted_networks(stored.declared):
-        for is_held, source, nic in _list_adopted_entries(stored, name):
+        for is_held, source, nic in _list_adopted_entries(stored, name, open_names):
             lines.append(f"{'hold' if is_held else 'pass'}\t{source}\t{nic}\n")
     return "".join(lines)
 
 
-def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str, str]]:
+def _list_adopted_entries(
+    stored: Stored, name: str, open_names: frozenset[str]
+) -> Iterator[tuple[bool, str, str]]:
     """Yield whether a NIC is held, with two texts from its XML. The first entry that fits a NIC counts."""
     declared = stored.declared
     network = declared.networks[name]
@@ -149,16 +155,16 @@ def _list_adopted_entries(stored: Stored, name: str) -> Iterator[tuple[bool, str
     for _, mac, node in index_nodes(declared).members.get(name, ()):
         if type(node) is Vm:  # A declared NIC does not get the rules of a port group.
             yield from ((False, source, _attribute("address", mac)) for source in sources)
-    for is_held, group in _list_groups(declared, name):
+    for is_held, group in _list_groups(network, open_names):
         yield from ((is_held, source, group and _attribute("portgroup", group)) for source in sources)
 
 
-@derived("networks", "nodes", "links", "acls", stored=("document",), versions=1, variants=1)
-def _describe_other_vms(stored: Stored, domains: ObservedDomains) -> str:
+@derived("networks", "nodes", "links", stored=("document",), versions=1, variants=1)
+def _describe_other_vms(stored: Stored, domains: ObservedDomains, open_names: frozenset[str]) -> str:
     """Exempt each VM that only shares a MAC address with a declared one, because it is never plugged."""
     if not domains.domains:
         return ""
-    macs = {mac for _, mac in list_held(stored.declared).values() if mac}
+    macs = {mac for _, mac in _list_held(stored.declared, open_names).values() if mac}
     if not macs:
         return ""
     own_nics = {(vm.domain.uuid, vm.nic.mac) for vm in vm_nics(stored.topology, domains)}

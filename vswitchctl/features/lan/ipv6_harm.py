@@ -14,7 +14,12 @@ from vswitchctl.model.document.placement import HOME
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.views.warnings import WarningView
 from vswitchctl.runtime.time_scale import scaled
-from vswitchctl.topology.queries.lan_ipv6 import has_unlisted_ipv6, list_ipv6_users, lists_only_ipv4
+from vswitchctl.topology.queries.lan_ipv6 import (
+    has_same_ipv6_users,
+    has_unlisted_ipv6,
+    list_ipv6_users,
+    lists_only_ipv4,
+)
 from vswitchctl.topology.similar_names import list_some
 
 ROUND_SECONDS: Final = scaled(0.3)
@@ -43,6 +48,8 @@ def _list_losses(change: PlannedChange) -> Iterator[_Loss]:
             continue
         if not has_unlisted_ipv6(old.networks[name]):
             continue  # The change names the subnet or the key that it removes.
+        if has_same_ipv6_users(old, new, name):
+            continue
         denies = has_unlisted_ipv6(new.networks[name])
         had_ipv6 = {
             user.name for user in list_ipv6_users(old, name) if user.may_choose and not user.is_denied

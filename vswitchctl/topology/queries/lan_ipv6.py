@@ -61,6 +61,15 @@ def list_ipv6_users(topology: Topology, name: str) -> Iterator[Ipv6User]:
         yield Ipv6User(f"the VMs of port group {group_name}", may_choose, is_denied)
 
 
+def has_same_ipv6_users(old: Topology, new: Topology, name: str) -> bool:
+    """Check whether a change leaves alone all that `list_ipv6_users` reads."""
+    return (
+        old.networks[name] == new.networks[name]
+        and index_nodes(old).members.get(name) == index_nodes(new).members.get(name)
+        and _find_denying_acls(old, name) == _find_denying_acls(new, name)
+    )
+
+
 def _find_denying_acls(topology: Topology, network: str) -> set[str]:
     return {acl for acl, denied in _list_denied_networks(topology) if denied == network}
 
