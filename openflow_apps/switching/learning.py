@@ -47,6 +47,7 @@ from vswitchctl.pipeline.fields import (
 from vswitchctl.pipeline.punt import PacketOut, continue_in
 from vswitchctl.pipeline.registers import LEARN, NETWORK, OUT_PORT
 from vswitchctl.pipeline.tables import L2_LEARNED, L2_LEARNING, NEXT, Table
+from vswitchctl.runtime.memo import function_cache
 
 # The flow priorities in table l2_learning, which checks a frame's source MAC address.
 # - `INVALID` is for multicast addresses, and for forged ARP and ND messages of a gateway.
@@ -106,6 +107,7 @@ def learned_cookie(port: SwitchPort, membership: Membership) -> int:
     return cookie(port.owner.part(membership.tag), LEARNED_RULE)
 
 
+@function_cache(maxsize=4096)
 def rarp_announcement(mac: int) -> bytes:
     """Return a RARP request (RFC 903) that announces a MAC address.
 

@@ -169,7 +169,7 @@ def _collect_own_status(
     }
     health_replies = _ask_late_peers(peers, host_replies)
     own_faults = host.health.faults()
-    own_health = (fault.as_health() for fault in own_faults)
+    own_health = (fault.as_health() for fault in own_faults if fault.is_present)
     health = [*own_health, *_silent_hosts(health_replies), *_never_connected(scope, host.name)]
     stopped_hosts = _stopped_hosts(health)
     findings: list[FindingView] = []

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 
 from vswitchctl.diagnostics.doctor.checks import HOST_CHECKS
 from vswitchctl.diagnostics.doctor.collect import read_daemon_facts, read_standalone_facts
@@ -28,7 +29,7 @@ class Doctor:
 
     sources: HealthSources
     monitor: HealthMonitor
-    read_protections: Callable[[], Sequence[ProtectionView]]
+    read_protections: Callable[..., Sequence[ProtectionView]]
 
     def diagnose(
         self, parts: Sequence[Fault], detections: Iterable[Detection], *, only_errors: bool = False
@@ -44,7 +45,9 @@ class Doctor:
             with closing(StoppedLoop(self.sources.settings())) as loop:
                 facts = read_standalone_facts(loop, only_errors=only_errors)
         else:
-            read_protections = self.read_protections if available is Needs.SWITCH else tuple
+            read_protections: Callable[[], Sequence[ProtectionView]] = tuple
+            if available is Needs.SWITCH:
+                read_protections = partial(self.read_protections, only_errors=only_errors)
             facts = read_daemon_facts(
                 self.sources, read_protections, self._vswitchd_error(parts), only_errors
             )

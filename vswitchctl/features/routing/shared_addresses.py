@@ -12,7 +12,8 @@ from openflow_apps.icmp_arp_tcp_replies import build_address_request
 from vswitchctl.compiler.endpoints import mac_number
 from vswitchctl.diagnostics.flows.learned_addresses import Claim, read_claims
 from vswitchctl.diagnostics.health.check import HealthSnapshot
-from vswitchctl.model.derived import derived
+from vswitchctl.model.derived import Appended, derived_index
+from vswitchctl.model.document.nodes import Namespace, Vm
 from vswitchctl.model.document.topology import Topology
 from vswitchctl.model.entity_id import Section
 from vswitchctl.model.faults import Fault
@@ -58,13 +59,14 @@ def _find_rivals(loop: LoopHandle, stored: Stored) -> dict[Claim, str]:
     return rivals
 
 
-@derived("nodes", versions=1)
-def _index_holders(topology: Topology) -> dict[tuple[str, str], str]:
+@derived_index("nodes")
+def _index_holders(_: Topology, appended: Appended[dict[tuple[str, str], str]]) -> dict[tuple[str, str], str]:
     """Return the endpoints by network and address, except those that may use other MAC addresses."""
-    holders = {}
-    for end, interface in topology.endpoints().items():
-        if interface.port_security and not any(pair.mac for pair in interface.allowed):
-            holders.update({(interface.network, address): end for address in interface.bare_ips})
+    holders = dict(appended.earlier or {})
+    for name, node in appended.entries:
+        for key, interface in node.interfaces.items() if isinstance(node, (Namespace, Vm)) else ():
+            if interface.port_security and not any(pair.mac for pair in interface.allowed):
+                holders.update({(interface.network, ip): f"{name}:{key}" for ip in interface.bare_ips})
     return holders
 
 
