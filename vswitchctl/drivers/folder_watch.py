@@ -21,6 +21,10 @@ class FolderWatch:
         self._listener = threading.Thread(target=self._listen, name=f"watch {folder}", daemon=True)
         self._listener.start()
 
+    def add_file(self, file: Path, events: int) -> None:
+        """Also report these events of one file, under the name '', until it is replaced. Raises OSError."""
+        self._events.add(file, events)
+
     def close(self) -> None:
         os.close(self._stop_write)
         self._listener.join()

@@ -27,8 +27,13 @@ class Inotify:
         self, directory: Path, mask: int = IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO
     ) -> None:
         self._descriptor = check_result(LIBC.inotify_init1(IN_NONBLOCK | IN_CLOEXEC), "inotify_init1")
-        watch = os.fsencode(directory)
-        check_result(LIBC.inotify_add_watch(self._descriptor, watch, mask), f"inotify_add_watch {directory}")
+        self.add(directory, mask)
+
+    def add(self, path: Path, mask: int) -> None:
+        """Watch a further file, whose events have no name. The watch ends when the file is deleted."""
+        check_result(
+            LIBC.inotify_add_watch(self._descriptor, os.fsencode(path), mask), f"inotify_add_watch {path}"
+        )
 
     def fileno(self) -> int:
         return self._descriptor

@@ -29,7 +29,8 @@ class IntentClient:
         remote: str,
         *,
         on_change: Callable[[], None] | None = None,
-        on_arrivals: Callable[[], None] | None = None,
+        on_policy: Callable[[], None] | None = None,
+        on_worker_rows: Callable[[], None] | None = None,
         host: str | None = None,
         address: str = "",
         timeout: float = DATABASE_TIMEOUT,
@@ -47,13 +48,14 @@ class IntentClient:
         - `host` is this host's name in resource reservations and status reports.
         - `address` is the address at which other daemons reach this daemon.
         - `on_change` is called after any client changes a topology, but not after a status report.
-        - `on_arrivals` is called when the reports of incoming VM migrations change. No recompilation is
-          needed.
+        - `on_policy`, if given, is called instead if only ACLs and groups have changed.
+        - `on_worker_rows` is called when the incoming VM migrations or the unconfirmed changes differ, which
+          needs no compilation.
         - `on_transaction` is called in the caller's thread after each transaction.
         - `locate_servers` returns the current value of `remote`, which changes with the cluster's members.
 
-        `on_change` and `on_arrivals` run in the connection's thread. They must return immediately, and must
-        not write to the database.
+        The first three callbacks run in the connection's thread. They must return immediately, and must not
+        write to the database.
 
         If `only_own` is true, the client replicates only this host's topologies. The client then cannot write
         topologies or read their history.
@@ -62,7 +64,7 @@ class IntentClient:
         self._address = address
         idl = IntentIdl(remote, Identity(pki_dir), only=self.host if only_own else "")
         idl.locate_servers = locate_servers
-        self._connection = IntentConnection(idl, timeout, on_change, on_arrivals)
+        self._connection = IntentConnection(idl, timeout, on_change, on_worker_rows, on_policy)
         if on_transaction is not None:
             self._connection.on_transaction = on_transaction
         self._replica = Replica(idl, self.host)

@@ -37,13 +37,19 @@ from vswitchctl.intent.schema_file import DATABASE, schema_path
 from vswitchctl.intent.scope import Scope
 from vswitchctl.intent.tokens.replica import TokenReplica
 from vswitchctl.intent.topologies.tables import (
+    ACL,
+    ACL_RULE,
     APPLIED,
     ARRIVAL,
     CLUSTER_RECORD,
+    CONFIRMATION,
     GENERATION,
+    GROUP,
     HOST,
     HOST_ADDRESS,
     HOST_REPORT_TABLES,
+    LINE_SHIFTS,
+    LINE_SHIFTS_REVISION,
     MAINTENANCE,
     MEMBER,
     NON_INTENT_TABLES,
@@ -84,6 +90,10 @@ TransactionCallback = Callable[[float, bool], None]
 SERVER_LOOKUP_INTERVAL = 1.0
 """While its server works, a client reads the addresses of the servers at most once in this many seconds."""
 
+_POLICY_TABLES = frozenset((ACL.name, ACL_RULE.name, GROUP.name))
+_POLICY_COLUMNS = frozenset(("acls", "groups", "generation", "revision", LINE_SHIFTS, LINE_SHIFTS_REVISION))
+"""An edit of ACLs or groups changes only these columns in the row of its topology."""
+
 
 class IntentIdl(ReplicaIdl):
     """The in-memory replica of the topology database, which tracks the rows that change.
@@ -92,6 +102,7 @@ class IntentIdl(ReplicaIdl):
     rows of each new topology from the server.
 
     - `announced` is false if a topology has changed since the last call of `on_change`.
+    - `policy_touched` takes its place for the changes of ACLs and groups.
     - `awaits_rows` is true while requested rows are missing. The replica must not be used during that time.
     - `touched` maps each changed row's UUID to its changed columns. An added or deleted row maps to None.
     - `member_changes` counts the changes to the rows of table Member.
@@ -114,7 +125,8 @@ class IntentIdl(ReplicaIdl):
         self.rewritten = False
         self.announced = True
         self.tokens_touched = False
-        self.arrivals_touched = False
+        self.policy_touched = False
+        self.worker_rows_touched = False
         self.member_changes = 0
         self.awaits_rows = False
         self._cluster_ids: frozenset[Any] = frozenset()
@@ -134,7 +146,7 @@ class IntentIdl(ReplicaIdl):
         table = row._table.name
         self.unsaved.note(table, row.uuid, None if updates is None else updates._data)
         self.tokens_touched |= table == TOKENS
-        self.arrivals_touched |= table == ARRIVAL
+        self.worker_rows_touched |= table in (ARRIVAL, CONFIRMATION)
         if table == MEMBER:
             self.member_changes += 1
         if event == idl.ROW_DELETE and table in (APPLIED, HOST):
@@ -157,7 +169,13 @@ class IntentIdl(ReplicaIdl):
                 self.rewritten = True
             else:
                 self.touched[row.uuid] = earlier_columns.union(updates._data)
-        self.announced = False
+        is_new_version = (
+            table == TOPOLOGY.name and updates is not None and updates._data.keys() <= _POLICY_COLUMNS
+        )
+        if table in _POLICY_TABLES or is_new_version:
+            self.policy_touched = True
+        else:
+            self.announced = False
         self.unread = True
 
     @without_collecting
@@ -278,13 +296,15 @@ class IntentConnection(Client):
         replica: IntentIdl,
         timeout: float,
         on_change: Callable[[], None] | None,
-        on_arrivals: Callable[[], None] | None = None,
+        on_worker_rows: Callable[[], None] | None = None,
+        on_policy: Callable[[], None] | None = None,
     ) -> None:
         super().__init__(replica, timeout, "the intent database")
         self.on_transaction: TransactionCallback = lambda seconds, succeeded: None
         self.on_stored: Callable[[], None] = lambda: None
         self.on_change = on_change
-        self.on_arrivals = on_arrivals
+        self.on_worker_rows = on_worker_rows
+        self.on_policy = on_policy or on_change
         self._topologies: set[Any] = set()
         self.tokens = TokenReplica()
         self.on_tokens: Callable[[], None] | None = None
@@ -321,8 +341,8 @@ class IntentConnection(Client):
         Each of these events has a callback:
         - An API token changed.
         - A status report of this host was deleted.
-        - The list of incoming VM migrations changed.
-        - A topology changed.
+        - The incoming VM migrations or the unconfirmed changes changed.
+        - A topology changed, or only its ACLs and groups did.
         - Rows must be saved to this host's disk.
         """
         report_lost = self.idl.report_lost
@@ -334,11 +354,16 @@ class IntentConnection(Client):
                 yield self.on_tokens
         if report_lost:
             yield self.on_lost_report
-        if self.idl.in_step and self.idl.arrivals_touched:
-            self.idl.arrivals_touched = False
-            yield self.on_arrivals
-        if self.idl.in_step and self._intent_changed():
-            yield self.on_change
+        if self.idl.in_step and self.idl.worker_rows_touched:
+            self.idl.worker_rows_touched = False
+            yield self.on_worker_rows
+        if self.idl.in_step:
+            policy_touched = self.idl.policy_touched
+            self.idl.policy_touched = False
+            if self._intent_changed():
+                yield self.on_change
+            elif policy_touched:
+                yield self.on_policy
         if self.idl.in_step and self.idl.unsaved.exist:
             yield self.on_unsaved
 

@@ -147,8 +147,10 @@ class SettingRunner(Watcher):
             outcomes = self._with_leftovers(inputs, outcomes)
             unfinished = {owner.topology for owner in waiting}
             self._settled_generations = without_keys(generations, unfinished)
-            delay = 0.0 if self._awaited else SETTLE_SECONDS
-            self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
+            may_differ = any(run not in wanted or wanted[run] != run.started for run in self._runs)
+            if self._awaited or may_differ:
+                delay = 0.0 if self._awaited else SETTLE_SECONDS
+                self._next_comparison = min(self._next_comparison, time.monotonic() + delay)
         # A warning is a problem that leaves the status 'in-sync'.
         # If an owner has several problems, waiting outranks an error, and an error outranks a warning.
         warnings = {owner: problem for owner, problem in known_problems if problem.status == "in-sync"}
@@ -196,8 +198,10 @@ class SettingRunner(Watcher):
         with self._lock:
             for run in drifted:
                 run.has_drifted = True
-            self._next_comparison = min(self._next_comparison, time.monotonic() + SETTLE_SECONDS)
-        self._scheduler.wake()
+                self._next_comparison = min(self._next_comparison, time.monotonic() + SETTLE_SECONDS)
+            has_work = self._next_comparison < math.inf
+        if has_work:
+            self._scheduler.wake()
 
     def _schedule(self) -> float | None:
         """Start the settings that have work, and return the seconds until the next one may have some."""

@@ -35,7 +35,10 @@ _Fields = Mapping[str, "_Fields"]
 
 
 class DatabaseWorker(Worker):
-    """A worker that reads the intent database or libvirt itself, so each change of either wakes it."""
+    """A worker that reads the intent database or libvirt itself, so each change of either wakes it.
+
+    The exception is an edit of only ACLs and groups. A worker that depends on those must be a `PassWorker`.
+    """
 
 
 class PassWorker(Worker, Watcher):

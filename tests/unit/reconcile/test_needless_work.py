@@ -95,8 +95,8 @@ def test_the_events_of_devices_wake_no_worker_that_follows_only_the_vms():
     notifier.subscribe(partial(woken.append, "VMs"))
     for notify, expected in (
         (notifier.notify, ["loop", "VMs"]),
-        (notifier.notify_devices, ["loop"]),
-        (partial(notifier.notify_devices, "br0"), ["loop"]),
+        (notifier.notify_loop, ["loop"]),
+        (partial(notifier.notify_loop, "br0"), ["loop"]),
     ):
         woken.clear()
         notify()

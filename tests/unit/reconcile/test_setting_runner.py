@@ -1,5 +1,6 @@
 """One runner compares, retries and reports the settings of a host."""
 
+import math
 from collections.abc import Iterator
 from threading import Event
 
@@ -288,7 +289,9 @@ def test_nothing_is_removed_if_the_wanted_items_are_unknown(host_with, caplog):
 def test_a_destroyed_topology_fails_until_its_items_are_removed(host_with):
     def reconcile():
         host.requested.clear()
-        return host.runner.judge(SettingInputs("hv1", {}, DesiredState(), None), {})["lan"]
+        outcomes = host.runner.judge(SettingInputs("hv1", {}, DesiredState(), None), {})
+        host.runner.passed(Pass(), Pass(), PassChanges())
+        return outcomes["lan"]
 
     table = Table(a=1)
     table.awaits_removal = True
@@ -303,6 +306,22 @@ def test_a_destroyed_topology_fails_until_its_items_are_removed(host_with):
     assert host.requested.wait(60)
     outcome = reconcile()
     assert outcome.gone and outcome.verified and not table.actual
+
+
+def test_a_generation_with_the_same_items_does_not_wake_the_scheduler(host_with, monkeypatch):
+    table = Table(a=1)
+    host = host_with(table)
+    host.reconcile()
+    assert host.next_outcome().verified
+    until(lambda: host.runner._next_comparison == math.inf, "the runner has nothing left to compare")
+    wakes = []
+    monkeypatch.setattr(host.runner._scheduler, "wake", lambda: wakes.append(host.generation))
+    host.generation = 2
+    host.reconcile()
+    host.generation = 3
+    table.wanted = {"a": 2}
+    host.reconcile()
+    assert wakes == [3]
 
 
 def test_a_setting_is_polled_in_a_thread_only_when_its_peek_asks_for_that() -> None:

@@ -12,7 +12,7 @@ from typing import Final
 from vswitchctl.cluster.database.own_member import REPLY_TIMEOUT
 from vswitchctl.cluster.database.status_text import parse_status
 from vswitchctl.drivers.folder_watch import FolderWatch
-from vswitchctl.drivers.inotify import IN_MODIFY, IN_MOVED_TO
+from vswitchctl.drivers.inotify import IN_CREATE, IN_MODIFY, IN_MOVED_TO
 from vswitchctl.drivers.processes.database_copy import DATABASE
 from vswitchctl.drivers.processes.intent_server import IntentServer
 from vswitchctl.drivers.processes.rejoin import Membership
@@ -36,20 +36,33 @@ class LogWatch(Worker):
         super().__init__("note the state of the Raft log", self._note, SETTLE_SECONDS)
         self._server = IntentServer(settings, REPLY_TIMEOUT)
         self._membership_due: float | None = 0.0
-        self._watch = FolderWatch(settings.state_dir, IN_MODIFY | IN_MOVED_TO, self._notice)
+        self._is_written = True
+        self._is_replaced = True
+        # A watch for the writes to all files would wake up for each page of the saved topologies.
+        self._watch = FolderWatch(settings.state_dir, IN_CREATE | IN_MOVED_TO, self._notice)
 
     def close(self) -> None:
-        self._watch.close()
         super().close()
+        self._watch.close()
 
     def _notice(self, file: str) -> None:
         if file == self._server.file.name:
-            self.wake()
+            self._is_replaced = True
+        elif file:
+            return
+        self._is_written = True
+        self.wake()
 
     def _note(self) -> float | None:
-        if not self._server.clustered or self._server.daemon.pid is None:
-            return None
-        self._server.mark.renew_durably()
+        if self._is_replaced:
+            self._is_replaced = False
+            with suppress(FileNotFoundError):
+                self._watch.add_file(self._server.file, IN_MODIFY)
+        if self._is_written:
+            self._is_written = False
+            if not self._server.clustered or self._server.daemon.pid is None:
+                return None
+            self._server.mark.renew_durably()
         now = time.monotonic()
         if self._membership_due is None:
             self._membership_due = now + MEMBERSHIP_DELAY

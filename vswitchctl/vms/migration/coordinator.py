@@ -58,6 +58,8 @@ class MigrationCoordinator(Watcher):
     arriving: ConnectionReceiver
     _handover_done: threading.Condition = field(default_factory=threading.Condition)
     _pending_handovers: dict[tuple[str, str], str] = field(default_factory=dict)
+    _has_migrations: bool = True
+    """False if the last evaluation has ended, and has found no VM or namespace that moves."""
     _vm_states: VmStateReader = field(init=False)
     _worker: Worker = field(init=False)
 
@@ -92,8 +94,9 @@ class MigrationCoordinator(Watcher):
         self.wake()
 
     def passed(self, before: Pass, after: Pass, pass_changes: PassChanges) -> None:
-        """Wake the migration thread if the switch has changed, since an incoming VM may now have a port."""
-        if after.changes or not same(_ports(before), _ports(after)):
+        """Wake the thread if an incoming VM may have got its port, or if a migration needs a new look."""
+        has_changed = after.changes or after.intent is not before.intent
+        if (has_changed and self._has_migrations) or not same(_ports(before), _ports(after)):
             self.wake()
 
     def close(self) -> None:
@@ -114,6 +117,7 @@ class MigrationCoordinator(Watcher):
 
         Return the seconds until the next evaluation, or None to wait for a change.
         """
+        self._has_migrations = True
         with self._handover_done:
             sent = dict(self._pending_handovers)
         moves, arrivals = self.store.guests_on_their_way()
@@ -137,6 +141,7 @@ class MigrationCoordinator(Watcher):
         self.arriving.tell(self.migrations)
         self.migrations.update(guests, reports.moves, expected, self._count_flows)
         self._predict(moves, arrivals)
+        self._has_migrations = bool(guests or moves or arrivals or incoming)
         if self.migrations.waiting:
             return MEASURED_SECONDS
         return REFRESH_INTERVAL if self.arrived_vms.waiting else None
