@@ -2,6 +2,7 @@
 
 Each host runs a real daemon in a lab. For each task, the benchmark reports the elapsed time, the CPU time of
 one daemon, averaged over the hosts and over the bystanders, and the CPU time of all processes of the site.
+The last is given until the reply, and also with the background work of the following 1.5 seconds.
 The first host gets each request and the last host each new namespace, so the others are the bystanders. The
 results are medians after one round that warms up, and the last line of the output is JSON.
 
@@ -14,8 +15,8 @@ add_port    One more namespace through the REST API, until all hosts have instal
 chain       The same until only the namespace's host has its flows, while the bystanders' daemons are paused.
             This approximates a site in which each host has its own processors.
 change_acl  One changed ACL through the REST API, until all hosts have installed its flows.
-idle        No command. It always runs, because its cost is subtracted from a bystander's in the other tasks.
-            The other CPU times include this background work.
+idle        No command. It always runs, because its cost is subtracted from that of a bystander and of the
+            site in the other tasks. The time until the reply and that of an average daemon include it.
 idle_cost   The CPU time of an idle minute, for each second and host. This task has no rounds, so --rounds
             turns it off unless --tasks names it.
 
@@ -123,21 +124,28 @@ class Cost(NamedTuple):
     daemon_cpu: float
     bystander_cpu: float
     site_cpu: float
+    reply_cpu: float
 
     def above(self, idle: Cost) -> Cost:
-        """Return the cost without what an idle bystander uses in the same time."""
+        """Return the cost without what an idle bystander and an idle site use in the same time."""
         interval = 1000 * SETTLE_INTERVAL
-        idle_share = idle.bystander_cpu / (idle.elapsed + interval)
-        return self._replace(bystander_cpu=self.bystander_cpu - idle_share * (self.elapsed + interval))
+        factor = (self.elapsed + interval) / (idle.elapsed + interval)
+        return self._replace(
+            bystander_cpu=self.bystander_cpu - factor * idle.bystander_cpu,
+            site_cpu=self.site_cpu - factor * idle.site_cpu,
+        )
 
     def report(self, size: str, task: str) -> dict[str, float]:
         """Print the cost, and return it as figures."""
         print(
             f"{size} {task}: {self.elapsed:.0f} ms, CPU per host {self.daemon_cpu:.0f} ms, "
-            f"CPU of a bystander {self.bystander_cpu:.1f} ms, CPU of the site {self.site_cpu:.0f} ms",
+            f"CPU of a bystander {self.bystander_cpu:.1f} ms, CPU of the site {self.site_cpu:.0f} ms, "
+            f"until the reply {self.reply_cpu:.0f} ms",
             flush=True,
         )
-        names = (f"{task}_{unit}" for unit in ("ms", "cpu_ms", "bystander_cpu_ms", "site_cpu_ms"))
+        names = (
+            f"{task}_{unit}" for unit in ("ms", "cpu_ms", "bystander_cpu_ms", "site_cpu_ms", "reply_cpu_ms")
+        )
         return dict(zip(names, self, strict=True))
 
 
@@ -152,10 +160,10 @@ class Site:
     members: int = 0
 
 
-def site_cpu_seconds(roots: Collection[int]) -> float:
+def site_cpu_seconds(processes: Collection[int]) -> float:
     """Return the CPU time of a site's processes, of the benchmark, and of its finished commands."""
     commands = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return cpu_seconds(os.getpid(), *with_descendants(roots)) + commands.ru_utime + commands.ru_stime
+    return cpu_seconds(os.getpid(), *processes) + commands.ru_utime + commands.ru_stime
 
 
 @contextmanager
@@ -172,17 +180,20 @@ def run_once(site: Site, task: str) -> Cost:
     bystanders = daemons[1:-1]
     if task in site.preparations:
         site.preparations[task]()
-    site_start = site_cpu_seconds(roots)
+    processes = with_descendants(roots)  # This search takes as long as a small task, so it runs only once.
+    site_start = site_cpu_seconds(processes)
     cpu_start = cpu_seconds(*daemons)
     bystander_start = cpu_seconds(*bystanders)
     with paused(bystanders if task == "chain" else ()):
         elapsed = elapsed_ms(site.tasks[task])
+    at_reply = site_cpu_seconds(processes)
     time.sleep(SETTLE_INTERVAL)
     return Cost(
         elapsed,
         daemon_cpu=1000 * (cpu_seconds(*daemons) - cpu_start) / len(daemons),
         bystander_cpu=1000 * (cpu_seconds(*bystanders) - bystander_start) / max(len(bystanders), 1),
-        site_cpu=1000 * (site_cpu_seconds(roots) - site_start),
+        site_cpu=1000 * (site_cpu_seconds(processes) - site_start),
+        reply_cpu=1000 * (at_reply - site_start),
     )
 
 
@@ -311,7 +322,10 @@ def measure_size(
 
 def ratios_to_peer(results: Mapping[str, float], label: str, peer: str) -> dict[str, float]:
     compared = {task: f"{task}_ms" for task in ROUNDS if task != "idle"}
+    for task in ("apply_node", "add_port", "change_acl"):
+        compared |= {f"{task}_{part}_cpu": f"{task}_{part}_cpu_ms" for part in ("reply", "site")}
     compared |= {"bystander_cpu": "add_port_bystander_cpu_ms", "idle_cost": "idle_site_ms_per_s"}
+    compared["idle_daemon"] = "idle_daemon_ms_per_s"
     return {
         f"{name}_{label}_vs_{peer.rstrip('_')}": results[figure] / results[peer + figure]
         for name, figure in compared.items()

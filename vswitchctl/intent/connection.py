@@ -56,6 +56,7 @@ from vswitchctl.intent.topologies.tables import (
     STATUS_COLUMNS,
     TOKENS,
     TOPOLOGY,
+    UPGRADE_KEYS_GENERATION,
 )
 from vswitchctl.model.document.ovsdb_addresses import hosts_of
 from vswitchctl.runtime.plurals import counted
@@ -91,7 +92,9 @@ SERVER_LOOKUP_INTERVAL = 1.0
 """While its server works, a client reads the addresses of the servers at most once in this many seconds."""
 
 _POLICY_TABLES = frozenset((ACL.name, ACL_RULE.name, GROUP.name))
-_POLICY_COLUMNS = frozenset(("acls", "groups", "generation", "revision", LINE_SHIFTS, LINE_SHIFTS_REVISION))
+_POLICY_COLUMNS = frozenset(
+    ("acls", "groups", "generation", "revision", LINE_SHIFTS, LINE_SHIFTS_REVISION, UPGRADE_KEYS_GENERATION)
+)
 """An edit of ACLs or groups changes only these columns in the row of its topology."""
 
 
