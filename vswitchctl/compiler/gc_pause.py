@@ -8,7 +8,7 @@ import gc
 from collections.abc import Callable
 from functools import wraps
 from threading import Lock
-from time import process_time
+from time import thread_time
 
 MIN_OBJECTS_TO_FREEZE = 10_000
 """If a function creates at least this many objects, they are excluded from garbage collection.
@@ -22,31 +22,29 @@ LONG = 0.05
 """A function that uses at least this many seconds of CPU time is assumed to have created many objects.
 
 The garbage collector's own counter can miss new objects, because it subtracts the objects that were freed.
-CPU time is used instead of elapsed time, because every function is slow on a busy host.
+The thread's CPU time is used instead of elapsed time, because every function is slow on a busy host.
 """
 
 
 class _Pause:
-    """A context manager that disables the garbage collector until the last thread has left the context."""
+    """Disables the garbage collector until the last thread that has begun a pause has ended it."""
 
     def __init__(self) -> None:
         self._lock = Lock()
         self._active_calls = 0
         self._was_enabled = False
-        self._began = 0.0
         self.after_freeze: Callable[[], None] | None = None
 
-    def __enter__(self) -> None:
+    def begin(self) -> None:
         with self._lock:
             if not self._active_calls:
                 self._was_enabled = gc.isenabled()
-                self._began = process_time()
                 gc.disable()
             self._active_calls += 1
 
-    def __exit__(self, *_exception: object) -> None:
+    def end(self, *, was_long: bool) -> None:
         new_objects, _, _ = gc.get_count()
-        should_freeze = new_objects >= MIN_OBJECTS_TO_FREEZE or process_time() - self._began >= LONG
+        should_freeze = new_objects >= MIN_OBJECTS_TO_FREEZE or was_long
         if should_freeze:
             gc.freeze()
         with self._lock:
@@ -85,11 +83,12 @@ def without_collecting[**P, T](function: Callable[P, T]) -> Callable[P, T]:
         nonlocal was_long
         if was_long:
             gc.collect(1)
-        began = process_time()
+        began = thread_time()
+        _PAUSE.begin()
         try:
-            with _PAUSE:
-                return function(*args, **kwargs)
+            return function(*args, **kwargs)
         finally:
-            was_long = process_time() - began >= LONG
+            was_long = thread_time() - began >= LONG
+            _PAUSE.end(was_long=was_long)
 
     return run
