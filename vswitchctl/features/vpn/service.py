@@ -60,11 +60,13 @@ class VpnService:
         """Return the clients whose hubs are on this host."""
         return tuple(view for stored in self._read_intent().values() for view in self._views_of(stored))
 
-    def _views_of(self, stored: Stored) -> Iterator[VpnClientView]:
+    def _views_of(self, stored: Stored, only_tenant: str = "") -> Iterator[VpnClientView]:
         topology = stored.topology
         nodes = vpn_clients(topology)
         local = nodes.keys() & nodes_at(stored, self._peers.host) if nodes else ()
         for tenant, names in group_by(sorted(local), lambda name: nodes[name].tenant).items():
+            if only_tenant not in ("", tenant):
+                continue
             handshakes = read_handshakes(hub_name(topology.name, tenant))
             vpn = topology.tenants[tenant].vpn
             address = vpn.address or _find_own_address() or self._peers.host
@@ -101,7 +103,7 @@ class VpnService:
         tenant = find_client(topology, name).tenant
         host = self._host_of(topology, name, stored)
         if host == self._peers.host:
-            views = list(self._views_of(stored))
+            views = list(self._views_of(stored, tenant))
         else:
             reply = self._peers.ask(host, PeerRequest(LIST_PATH, (("topology", topology.name),)))
             views = [VpnClientView.model_validate_json(line) for line in reply.lines()]
