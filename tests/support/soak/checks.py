@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 
+from tests.support.lab.stored_reports import stored_reports
 from tests.support.soak.documents import HOSTS, MAIN, MEMBERS
 from tests.support.soak.endpoints import Endpoint, check_addresses, misplaced, read_endpoints
 from tests.support.soak.host_state import check_logs, leftovers
@@ -24,6 +25,7 @@ def check_site(site: Site) -> None:
     """End all faults, and check that the site recovers without further help."""
     site.heal()
     await_convergence(site)
+    until_no_problems(lambda: _lost_reports(site), "the database has all reports", FOLLOW_UP_TIMEOUT)
     for history in site.histories.values():
         history.check(site.hosts[site.rng.choice(MEMBERS)])
     endpoints = await_endpoints(site)
@@ -82,6 +84,19 @@ def _unconverged(site: Site) -> Iterator[str]:
         reporting = {part["host"] for part in parts if part["topology"] == name}
         silent = set(document["hosts"] if document else ()) - reporting
         yield from (f"{host} does not report {name}" for host in silent)
+
+
+def _lost_reports(site: Site) -> Iterator[str]:
+    """Compare the stored reports with what the hosts say when they are asked."""
+    parts = site.hosts["hv1"].get("/topologies:parts")
+    if parts is None:
+        yield "hv1 does not reply"
+        return
+    for name in site.histories:
+        true = {one["host"]: (one["generation"], one["status"]) for one in parts if one["topology"] == name}
+        stored = stored_reports(site.lab, "hv1", name)
+        if stored != true:
+            yield f"the reports on {name} are {stored} instead of {true}"
 
 
 def _is_settled(entity: dict) -> bool:

@@ -1,4 +1,4 @@
-"""The scenarios in which a database server fails at the worst moment of a write.
+"""The scenarios in which a database server or a writer fails at the worst moment of a write.
 
 They assert little themselves, because `History` judges each reply and each generation.
 """
@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import wait
 from functools import partial
 
+from tests.support.lab.stored_reports import stored_reports
 from tests.support.soak.checks import await_convergence
 from tests.support.soak.documents import MAIN, MEMBERS, namespace, repair
 from tests.support.soak.hosts import Host
@@ -72,6 +73,40 @@ def lose_reply_to_unrepeatable_write(site):
         return Write(MAIN, "file", value=changed, note="with If-Match", if_match=generation)
 
     _lose_reply(site, site.rng.choice((removal, conditional_file)), lambda leader: None)
+
+
+@scenario()
+def kill_writer_with_unstored_reports(site):
+    """Kill a writer that has receipts from hosts, and check that these store their reports without it."""
+    is_caught = any(_try_to_kill_writer(site) for _ in range(MAX_ATTEMPTS))
+    assert is_caught, f"the machine is too slow to kill a writer in time in {MAX_ATTEMPTS} attempts"
+
+
+def _try_to_kill_writer(site: Site) -> bool:
+    """Return whether the writer has died with receipts. A stopped host makes it keep them for a moment."""
+    writer = site.rng.choice(site.unharmed(MEMBERS))
+    site.insist(acl_write(site, "allow"), writer)  # The writer opens its channels.
+    await_convergence(site)
+    others = sorted(set(site.newest(MAIN)[1]["hosts"]) - {writer.name})
+    stopped, *working = site.rng.sample(others, len(others))
+    site.break_host(site.hosts[stopped], "stop", "daemon")
+    operation = site.write(acl_write(site, "deny"), writer).body
+
+    def have_sent_receipts():
+        hosts = writer.get(f"/operations/{operation['id']}")["hosts"]
+        return all("has not reported" not in host["reason"] for host in hosts if host["host"] in working)
+
+    def find_unstored():
+        reports = stored_reports(site.lab, writer.name, MAIN)
+        return [host for host in working if reports[host][0] < operation["generation"]]
+
+    assert _soon(have_sent_receipts, PATIENCE), f"the operation does not show the progress of {working}"
+    site.break_host(writer, "stop", "daemon")
+    is_caught = bool(find_unstored())
+    site.break_host(writer, "kill", "daemon")
+    until(lambda: not find_unstored(), f"{working} have stored their reports")
+    site.heal()
+    return is_caught
 
 
 def _lose_reply(site: Site, prepare: Callable[[], Write], meanwhile: Callable[[Host], None]) -> None:
