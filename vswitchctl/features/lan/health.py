@@ -1,6 +1,6 @@
 """Observe the health of physical LANs: unbonded uplinks, VLANs, gateways, loops and BPDUs."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
@@ -24,12 +24,14 @@ from vswitchctl.features.lan.loop_probes import LoopProbes
 from vswitchctl.features.lan.loops import find_mac_faults, report_mac_faults
 from vswitchctl.features.lan.peer_readiness import PeerReadiness
 from vswitchctl.model.faults import Fault
+from vswitchctl.model.flow import CountedFlow
 from vswitchctl.model.health_parts import PartKind
 from vswitchctl.model.state.intent import Stored
 from vswitchctl.model.state.link_state import LinkState
 from vswitchctl.model.state.resources import ObservedOvs
 from vswitchctl.model.views.connections import MacQuery, MacView
 from vswitchctl.model.views.health import Health
+from vswitchctl.pipeline.tables import BPDUS
 from vswitchctl.runtime.bridge_requests import ask_bridges
 
 _UPLINK_FAULTS = {
@@ -77,7 +79,10 @@ def _detect_loops_and_duplicates(sources: HealthSources) -> Detection:
 
 
 def _detect_bpdus(sources: HealthSources) -> Detection:
-    return report_bpdus(tuple(find_bpdu_ports(sources.read_names(), sources.mac_table.learned_flows)))
+    def read_records(bridge: str) -> Iterable[CountedFlow]:
+        return sources.loop.at(bridge).openflow.dump_tables(bridge, {BPDUS.id})
+
+    return report_bpdus(tuple(find_bpdu_ports(sources.read_names(), read_records)))
 
 
 def _create(sources: HealthSources) -> FeatureHealth:
