@@ -23,7 +23,7 @@ COMMANDS = (
     "graph site.yaml --format svg",
     "graph site --format graphml",
     "import graph graph.graphml",
-    "import graph graph.graphml --hosts",
+    "import graph bridges.graphml --hosts",
     "import mininet --topo single,{endpoints}",
     "init first.yaml --force --template trunk --interface wan0",
     "export site",

@@ -74,11 +74,13 @@ def write_files(shape: Shape) -> dict[str, Any]:
     site = seeded_site.build_site(shape)
     endpoint = seeded_site.build_endpoint(shape, tenant=1, number=200)
     bridge = {"br-small": {"kind": "bridge"}}
+    bridges = {name: node for name, node in site["nodes"].items() if node["kind"] == "bridge"}
     files = {
         "site": site,
         "changed": seeded_site.build_site(shape, first_port=9000),
         "empty": {"name": site["name"], "nodes": bridge},
         "small": {"name": "small", "nodes": bridge},
+        "bridges": {"name": "bridges", "nodes": bridges, "links": site["links"]},
         "acl": site["acls"]["t1-a1"],
         "group": site["groups"]["t1"],
         "node": endpoint,
@@ -86,6 +88,7 @@ def write_files(shape: Shape) -> dict[str, Any]:
     for name, content in files.items():
         Path(f"{name}.yaml").write_text(yaml.safe_dump(content, sort_keys=False))
     run_command("convert site.yaml -o graph.graphml")
+    run_command("convert bridges.yaml -o bridges.graphml")
     run_command("convert changed.yaml -o changed.json")
     interface = {"network": "t1", "ip": ["10.1.0.250/24"]}
     return {
