@@ -6,7 +6,7 @@ stand-in for the VMs that may join a port group later. A plan compares the traff
 An endpoint stays the same when its address changes, so the sets of a plan contain IDs instead of addresses:
 
 - The primary addresses of an endpoint all have one ID, which is `FIRST_STATION` plus its index in the group.
-- Any other address, such as a multicast address or one behind an uplink, is its own ID.
+- Any other address is its own ID, such as one of multicast, behind an uplink or in an owned subnet.
 """
 
 from collections import defaultdict
@@ -25,7 +25,7 @@ from vswitchctl.reachability.addresses import (
 )
 from vswitchctl.reachability.attachments import Attachment, find_attachment
 from vswitchctl.reachability.parties import Party
-from vswitchctl.reachability.ranges import Ranges
+from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.services import FILTERED
 from vswitchctl.reachability.stations import Station
 from vswitchctl.topology.queries.hairpin import find_tenants
@@ -133,6 +133,7 @@ class Group:
         self.everyone = Ranges((FIRST_STATION, FIRST_STATION + len(self.stations)))
         """The IDs of all stations of the group."""
         self._ids: dict[tuple[GroupState, Ranges, Ranges], IdsByKind] = {}
+        self._owners: dict[Ranges, Ranges] = {}
 
     @cached_property
     def primary(self) -> Ranges:
@@ -180,8 +181,30 @@ class Group:
         return own
 
     def users_of(self, ids: Ranges) -> Ranges:
-        """Return the IDs of stations among `ids`, or of all stations if `ids` has only addresses."""
-        return (ids & self.everyone) or self.everyone
+        """Return the IDs of the stations that `ids` names or whose subnets it has, or else of all of them."""
+        return (ids & self.everyone | self._find_owners(ids & self._owned)) or self.everyone
+
+    def split_addresses(self, ids: Ranges) -> list[Ranges]:
+        """Return the addresses among `ids` for each station, without those that only the others own."""
+        common = (ids & EVERY_ADDRESS) - self._owned
+        return [common | (ids & owned) for owned in self._owned_by_station]
+
+    def _find_owners(self, addresses: Ranges) -> Ranges:
+        if not addresses:
+            return NOTHING
+        if addresses not in self._owners:
+            numbered = enumerate(self._owned_by_station, FIRST_STATION)
+            owners = (number for number, owned in numbered if owned & addresses)
+            self._owners[addresses] = Ranges.of((number, number + 1) for number in owners)
+        return self._owners[addresses]
+
+    @cached_property
+    def _owned_by_station(self) -> list[Ranges]:
+        return [was.owned | now.owned for was, now in zip(self.states[0].members, self.stations, strict=True)]
+
+    @cached_property
+    def _owned(self) -> Ranges:
+        return Ranges.union(self._owned_by_station)
 
     def list_stations(self, ids: Ranges) -> Iterator[Station]:
         for start, stop in ids.pairs():

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 
 from vswitchctl.changes.traffic.difference import Difference
 from vswitchctl.changes.traffic.dns_names import NameDifference
-from vswitchctl.changes.traffic.groups import AddressKind, GroupState
+from vswitchctl.changes.traffic.groups import AddressKind, Group, GroupState
 from vswitchctl.changes.traffic.lines import Line
 from vswitchctl.changes.traffic.reach import NON_IP, find_path, list_ways
-from vswitchctl.reachability.addresses import EVERY_ADDRESS, VERSIONS
+from vswitchctl.reachability.addresses import VERSIONS
 from vswitchctl.reachability.connections import Drop, RoundTrip, find_drops
 from vswitchctl.reachability.outcome import Cause, rule_cause
 from vswitchctl.reachability.passages import as_destinations, as_sources, passages
@@ -38,7 +38,19 @@ def explain(line: Line, *, after: bool) -> Cause:
     passes = found.gained == after  # Gained traffic passes after the change, and lost traffic before it.
     if isinstance(found, NameDifference):
         return _explain_name(found, states[0], passes=passes)
-    return _explain_packet(found, line.stations, states[0], states[1], passes=passes)
+    example = _narrow_to_pair(found, line.stations)
+    return _explain_packet(example, line.stations, states[0], states[1], passes=passes)
+
+
+def _narrow_to_pair(found: Difference, pair: tuple[Station, ...]) -> Difference:
+    """Keep only those addresses of a difference that the two stations can use."""
+
+    def narrow(group: Group, ids: Ranges, station: Station) -> Ranges:
+        return group.split_addresses(ids)[group.stations.index(station)]
+
+    sources = narrow(found.sender.group, found.packets.sources, pair[0])
+    targets = narrow(found.receiver.group, found.packets.targets, pair[1])
+    return found._replace(packets=found.packets._replace(sources=sources, targets=targets))
 
 
 def _explain_packet(
@@ -82,9 +94,8 @@ def _list_example_ways(found: Difference, a: GroupState, b: GroupState) -> Itera
             yield way
 
 
-def _find_address(state: GroupState, ids: Ranges) -> Ranges:
-    """Return the lowest address of each IP version in `ids`, or else the primary addresses."""
-    addresses = ids & EVERY_ADDRESS
+def _find_address(state: GroupState, addresses: Ranges) -> Ranges:
+    """Return the lowest of the addresses in each IP version, or else the primary addresses."""
     if not addresses:
         return state.primary
     by_version = filter(None, (addresses & version for version in VERSIONS.values()))
