@@ -293,6 +293,48 @@ def test_a_key_is_revoked_for_good_while_another_change_awaits_confirmation(
     assert not arrives(laptop, "vm1", VM1[0])
 
 
+def test_the_timer_does_not_revive_a_key_that_was_revoked_under_another_name(
+    stack: Stack, net: Internet, tmp_path: Path
+) -> None:
+    laptop = net.connect("laptop", add(stack, "alice"))
+    until_connects(laptop, "vm1", VM1[0])
+    key = keys_of(stack)["alice"]
+    placeholder = generate_pair().public
+    apply_edited(stack, tmp_path, key, placeholder, "--confirm", "3600")
+    apply_edited(stack, tmp_path, "alice", "alicia", "--confirm", "3600")
+    apply_edited(stack, tmp_path, placeholder, key, "--confirm", "3600")
+    stack.cli("vpn", "remove", "alicia")
+    apply_edited(stack, tmp_path, "The comments stay", "Time is up", "--no-wait", "--confirm", "1")
+    until(lambda: stack.get("/topologies/vp/history")[-1]["by_timer"], "the timer rolls the changes back")
+    until(lambda: stack.in_sync("vp"), "the rollback is in effect")
+    assert keys_of(stack) == {"alice": ""}
+    assert not arrives(laptop, "vm1", VM1[0])
+
+
+def test_a_rollback_after_a_revocation_undoes_the_unconfirmed_change(
+    stack: Stack, net: Internet, tmp_path: Path
+) -> None:
+    key = generate_pair().public
+    stack.cli("vpn", "add", "alice", "--network", "vms", "--key", key)
+    apply_edited(stack, tmp_path, "ports: 22", "ports: 23", "--confirm", "3600")
+    stack.cli("vpn", "remove", "alice")
+    stack.cli("rollback", "--yes")
+    assert "ports: 22" in stack.cli("export")
+    assert keys_of(stack) == {"alice": ""}
+
+
+def test_a_file_needs_overwrite_to_undo_a_revocation_that_has_outlasted_a_timer(
+    stack: Stack, net: Internet, tmp_path: Path
+) -> None:
+    add(stack, "bob")
+    line = f"  alice: {{kind: wireguard, tenant: red, network: vms, key: {generate_pair().public}}}\n"
+    apply_edited(stack, tmp_path, "22}\nnodes:\n", f"23}}\nnodes:\n{line}", "--confirm", str(int(scaled(8))))
+    stack.cli("vpn", "remove", "alice")
+    until(lambda: stack.get("/topologies/vp/history")[-1]["by_timer"], "the timer rolls the change back")
+    assert "would undo" in stack.call("apply", str(tmp_path / "vp.yaml"), "--yes").stderr
+    assert "alice" not in keys_of(stack)
+
+
 def test_the_timer_of_a_restored_change_revives_no_key(stack: Stack, net: Internet, tmp_path: Path) -> None:
     add(stack, "alice")
     add(stack, "bob")

@@ -85,12 +85,13 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     seconds_left = (deadline - datetime.now(UTC)).total_seconds()
     readable, _, _ = select.select([sys.stdin], [], [], max(0.0, seconds_left))
     pressed = bool(readable) and sys.stdin.readline() != ""  # An empty string means the end of the input.
-    if pressed:
+    view = _fetch_topology_if_current(client, operation, deadline)
+    if pressed and view is not None and view.confirm_by is not None:
         with suppress(NotFound, Outdated):  # The change was confirmed or rolled back during the prompt.
-            confirmed = _confirm_change(client, name, number)
+            confirmed = _confirm_change(client, name, view.generation)
             print_text(f"{name}: generation {confirmed.generation} is confirmed")
             return
-    view = _fetch_topology_if_current(client, operation)
+        view = _fetch_topology_if_current(client, operation)
     if view is not None and view.confirm_by is None:  # Another client confirmed the change.
         print_text(f"{name}: generation {number} is confirmed")
         return
@@ -102,10 +103,16 @@ def ask_to_confirm(client: Client, operation: OperationView, json: bool) -> None
     raise typer.Exit(1)
 
 
-def _fetch_topology_if_current(client: Client, operation: OperationView) -> TopologyView | None:
-    """Fetch the topology that was just applied. Return None if it has since been edited or deleted."""
+def _fetch_topology_if_current(
+    client: Client, operation: OperationView, deadline: datetime | None = None
+) -> TopologyView | None:
+    """Fetch the topology that was just applied. Return None if it has since been edited or deleted.
+
+    The revocation of a VPN key does not count. It is the only edit that keeps the `deadline` of the timer.
+    """
     try:
         view = client.topology(operation.topology).view
     except NotFound:
         return None
-    return view if view.generation == operation.generation else None
+    has_same_timer = deadline is not None and view.confirm_by == deadline
+    return view if has_same_timer or view.generation == operation.generation else None

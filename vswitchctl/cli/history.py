@@ -220,7 +220,7 @@ def rollback(
             "--to",
             metavar="GENERATION",
             min=1,
-            help="The generation to return to. Default: the previous generation.",
+            help="The generation to return to. Default: the previous one, or the last confirmed one.",
         ),
     ] = None,
     wait: WaitOption = True,
@@ -238,6 +238,9 @@ def rollback(
         number = to if to is not None else _previous_generation(name, views)
         if any(view.generation == number and view.timed_out for view in views):
             warning_line(f"generation {number} was not confirmed in time, and a rollback has no timer")
+        confirmed = views[-1].rolls_back_to if views else None
+        if confirmed is not None and number > confirmed:
+            warning_line(f"generation {number} was never confirmed, and the rollback makes it permanent")
         plan = client.plan(client.generation(name, number))
         confirm(plan, f"Roll '{name}' back to generation {number}?", yes, json, verbose)
         operation = client.rollback(name, number, expected_generation=plan.generation)
@@ -250,8 +253,11 @@ def rollback(
 def _previous_generation(name: str, views: tuple[GenerationView, ...]) -> int:
     """Return the number of the topology's previous version, which is the default rollback target.
 
-    History entries that record the deletion of the topology are skipped.
+    History entries that record the deletion of the topology are skipped, and so are unconfirmed changes,
+    because the rollback ends their timer.
     """
+    if views and views[-1].rolls_back_to:
+        return views[-1].rolls_back_to
     numbers = [view.generation for view in views if view.kind != "destroy" and not view.current]
     if not numbers:
         raise NotFound(

@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+import termios
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -13,7 +14,8 @@ from tests.support.api.command_line import CommandLine, read_all, terminal
 from tests.support.api.served_api import Served
 from vswitchctl.api_client.client import Client
 from vswitchctl.cli.confirm import ask_to_confirm
-from vswitchctl.errors import NotFound
+from vswitchctl.errors import NotFound, Outdated
+from vswitchctl.model.views.entities import GenerationView
 from vswitchctl.model.views.inventory import TopologyView
 from vswitchctl.model.views.operations import OperationState, OperationView
 from vswitchctl.model.views.topology import TopologyDetail
@@ -113,6 +115,35 @@ def test_a_confirmation_from_another_session_is_seen(
         monkeypatch.setattr(sys, "stdin", stdin)
         ask_to_confirm(client, APPLIED, json=False)
     assert capsys.readouterr().out == "pair: generation 2 is confirmed\n"
+
+
+def test_enter_confirms_a_change_after_a_vpn_key_was_revoked(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A revocation is a new generation that keeps the deadline."""
+    deadline = datetime.now(UTC) + timedelta(hours=1)
+    views = [TopologyView.model_construct(generation=number, confirm_by=deadline) for number in (2, 3)]
+    confirmed = []
+
+    def confirm_if_current(*_: object, expected: int) -> GenerationView:
+        if expected != 3:
+            raise Outdated("the topology has changed")
+        confirmed.append(expected)
+        return GenerationView.model_construct(generation=expected)
+
+    master, slave = os.openpty()
+    with os.fdopen(slave) as stdin, os.fdopen(master, "wb"), Answers(*views) as client:
+        monkeypatch.setattr(sys, "stdin", stdin)
+        monkeypatch.setattr(termios, "tcflush", lambda *_: os.write(master, b"\n"))
+        monkeypatch.setattr(client, "one", confirm_if_current)
+        ask_to_confirm(client, APPLIED, json=False)
+    assert confirmed == [3]
+
+
+def test_a_rollback_says_if_it_keeps_an_unconfirmed_change(shell: CommandLine) -> None:
+    for bridges in (("br-a",), ("br-a", "br-b")):
+        assert (
+            shell.run("apply", shell.write_topology(bridges=bridges), "--yes", "--confirm", "600").code == 0
+        )
+    assert "generation 1 was never confirmed" in shell.run("rollback", "pair", "--yes").err
 
 
 def test_a_change_that_is_rolled_back_by_now_is_named(capsys: pytest.CaptureFixture[str]) -> None:

@@ -134,9 +134,14 @@ def start_confirmation_operations(
     return _replace_operations(waiting, fresh._replace(until=until, timer=timer))
 
 
-def revocation_operations(waiting: Unconfirmed, generation: int, client: str) -> list[Operation]:
-    """Return the operations that keep a timer running in a generation that revokes a VPN client's key."""
-    keys = tuple((name, key) for name, key in waiting.vpn_keys if name != client)
+def revocation_operations(
+    waiting: Unconfirmed, generation: int, client: str, revoked: str | None
+) -> list[Operation]:
+    """Return the operations that keep a timer running in a generation that revokes a VPN client's key.
+
+    The timer then restores neither an earlier key of the client, nor its key under an earlier name.
+    """
+    keys = tuple((name, key) for name, key in waiting.vpn_keys if name != client and key != revoked)
     return _replace_operations(waiting, waiting._replace(generation=generation, vpn_keys=keys))
 
 

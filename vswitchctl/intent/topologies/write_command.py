@@ -325,15 +325,16 @@ class WriteCommand(UserWrite):
         """
         new = after.generation
         confirm = self._request.confirm
+        client = self._request.revoked_client
         if confirm is not None and (waiting is not None or new != old):
-            removed = {} if before is None else list_removed_keys(before.topology, after.topology)
+            removed = _list_removed_keys(before, after)
             placeholder = datetime.now(UTC)  # The deadline is computed from `confirm`.
             fresh = Unconfirmed(
                 self._name, new, old, placeholder, self._host, vpn_keys=tuple(removed.items())
             )
             return start_confirmation_operations(waiting, fresh, confirm)
-        if waiting is not None and self._request.revoked_client:
-            return revocation_operations(waiting, new, self._request.revoked_client)
+        if waiting is not None and client:
+            return revocation_operations(waiting, new, client, _list_removed_keys(before, after).get(client))
         if waiting is not None and confirm is None and self.is_document:
             return end_confirmation_operations(waiting, self._name)
         return []
@@ -413,6 +414,10 @@ def _keep_shifts(
     if kept_shifts == old_shifts:
         kept_shifts = old_shifts  # Use the old string object, because the caches compare by identity.
     return _ShiftedChange(kept_shifts, change, replace(after, sources=sources))
+
+
+def _list_removed_keys(before: Stored | None, after: Stored) -> dict[str, str]:
+    return {} if before is None else list_removed_keys(before.topology, after.topology)
 
 
 def _changes_topology(before: Stored | None, after: Stored) -> bool:
