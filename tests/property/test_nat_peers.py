@@ -89,6 +89,7 @@ def list_edits(number: int) -> list[dict[str, object]]:
         {f"nodes {name}-1 bridge": None},
         {f"{interface} port_security": False},
         {f"{interface} acls": None},
+        {f"{interface} subnets": [f"10.9.{number}.0/24"]},
         {f"{interface} ip": [f"10.{number}.0.10/24", f"10.{number}.0.99/24"]},
     ]
 
@@ -148,7 +149,30 @@ def test_sharing_changes_nothing_between_two_random_versions(seed):
     assert_sharing_changes_nothing(*versions)
 
 
-def test_the_steps_grow_with_the_tenants_and_hardly_with_their_pairs():
-    _, few = compare(NO_TOPOLOGY, load(build_site(SHAPE._replace(has_ipv6=True))))
-    _, many = compare(NO_TOPOLOGY, load(build_site(SHAPE._replace(has_ipv6=True, tenants=30))))
+@pytest.mark.parametrize(
+    "before, after",
+    [
+        (["10.9.N.0/24"], ["10.9.N.0/24"]),
+        (["10.9.0.0/24"], ["10.9.0.0/24", "10.9.N.0/24"]),
+        (["10.9.0.0/24", "10.9.N.0/24"], ["10.9.0.0/24"]),
+        (["10.9.0.0/24"], ["10.9.0.0/24", "10.9.7.0/24"]),
+        ([], ["10.9.N.0/24"]),
+    ],
+)
+def test_each_tenant_keeps_the_subnets_of_its_own_senders(before, after):
+    versions = []
+    for first_port, subnets in ((8000, before), (9000, after)):
+        site = build_site(SHAPE, first_port)
+        for number in "123":
+            own = [subnet.replace("N", number) for subnet in subnets]
+            site = edit(site, {f"nodes t{number}-1 interfaces eth0 subnets": own})
+        versions.append(load(site))
+    assert_sharing_changes_nothing(*versions)
+
+
+@pytest.mark.parametrize("endpoints", [4, 7], ids=["without subnets", "with subnets"])
+def test_the_steps_grow_with_the_tenants_and_hardly_with_their_pairs(endpoints):
+    shape = SHAPE._replace(has_ipv6=True, endpoints=endpoints)
+    _, few = compare(NO_TOPOLOGY, load(build_site(shape)))
+    _, many = compare(NO_TOPOLOGY, load(build_site(shape._replace(tenants=30))))
     assert many < 14 * few

@@ -182,11 +182,11 @@ class Group:
 
     def users_of(self, ids: Ranges) -> Ranges:
         """Return the IDs of the stations that `ids` names or whose subnets it has, or else of all of them."""
-        return (ids & self.everyone | self._find_owners(ids & self._owned)) or self.everyone
+        return (ids & self.everyone | self._find_owners(ids & self.owned)) or self.everyone
 
     def split_addresses(self, ids: Ranges) -> list[Ranges]:
         """Return the addresses among `ids` for each station, without those that only the others own."""
-        common = (ids & EVERY_ADDRESS) - self._owned
+        common = (ids & EVERY_ADDRESS) - self.owned
         return [common | (ids & owned) for owned in self._owned_by_station]
 
     def _find_owners(self, addresses: Ranges) -> Ranges:
@@ -203,7 +203,8 @@ class Group:
         return [was.owned | now.owned for was, now in zip(self.states[0].members, self.stations, strict=True)]
 
     @cached_property
-    def _owned(self) -> Ranges:
+    def owned(self) -> Ranges:
+        """Return the subnets and prefixes that the stations own before or after the change."""
         return Ranges.union(self._owned_by_station)
 
     def list_stations(self, ids: Ranges) -> Iterator[Station]:

@@ -11,8 +11,10 @@ from typing import NamedTuple
 from vswitchctl.changes.traffic.groups import Group, GroupState
 from vswitchctl.model.derived import GRAPH, derived
 from vswitchctl.model.document.topology import Topology
+from vswitchctl.reachability.addresses import VERSIONS
 from vswitchctl.reachability.filters import Remote
-from vswitchctl.reachability.ranges import NOTHING
+from vswitchctl.reachability.packet_sets import PacketSet
+from vswitchctl.reachability.ranges import NOTHING, Ranges
 from vswitchctl.reachability.routers import Hop, RouterModel, router_models
 from vswitchctl.reachability.stations import Port
 from vswitchctl.reachability.ways import Terminal
@@ -32,6 +34,8 @@ def find_nat_peer(group: Group, numbers: dict[Hashable, int]) -> NatPeer | None:
     if outsides or not outside:
         return None
     signature: list[Hashable] = [group.is_future, group.everyone]
+    if group.states[0].members[0].behind != group.stations[0].behind:
+        signature.append(group.owned)  # The packets may then have only some of the subnets as sources.
     for state in (group.before, group.after):
         signature.append(state and tuple(_describe_sender(group, state, outside)))
     return NatPeer(outside, numbers.setdefault(tuple(signature), len(numbers)))
@@ -71,6 +75,7 @@ def _describe_sender(group: Group, state: GroupState, outside: str) -> Iterator[
     """Yield what the packets to the NAT addresses depend on, with IDs instead of the sender's addresses."""
     site = state.site
     addresses = site.ways.nat_addresses(outside)
+    behind = _find_subnets(group)
     yield state.port.serves_dhcp
     yield frozenset(segment for segment in state.routes.segments if segment[0] == outside)
     [piece] = state.outbound.split(Remote(addresses))
@@ -79,4 +84,20 @@ def _describe_sender(group: Group, state: GroupState, outside: str) -> Iterator[
     for way in site.ways.inside(state.terminal, Terminal(Port(outside), addresses)):
         yield way.is_certain
         for sources in (way.sources, way.sources & state.primary & (way.returns_inside or NOTHING)):
-            yield tuple(group.ids_of(state, sources, NOTHING))
+            for kind, ids in group.ids_of(state, sources, NOTHING):
+                has_all_subnets = bool(behind) and not behind - ids
+                yield kind, has_all_subnets, ids - behind if has_all_subnets else ids
+            yield None  # This ends the list of IDs.
+
+
+def _find_subnets(group: Group) -> Ranges:
+    """Return the subnets behind a group that NAT can hide."""
+    return group.owned & VERSIONS[4]
+
+
+def with_sources_of(group: Group, packets: PacketSet, former: Group) -> PacketSet:
+    """Return the packets of the sender `former` as those of a group that has the same signature."""
+    behind = _find_subnets(former)
+    if not behind or behind - packets.sources:
+        return packets
+    return packets._replace(sources=packets.sources - behind | _find_subnets(group))
