@@ -18,7 +18,7 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -99,7 +99,10 @@ def main() -> None:
 
         for line in chain(*CLIENTS.values()):  # The first request for a route builds it.
             site.request(line)
-        sides = {"alone": partial(time_endpoints, site), "beside": time_beside_clients}
+        sides: dict[str, Callable[[], list[float]]] = {
+            "alone": partial(time_endpoints, site),
+            "beside": time_beside_clients,
+        }
         turns = take_turns(sides, options.rounds, warm_up=0)
         flows = len(site.client.flows(fields="table"))
     alone = list(chain(*turns["alone"]))
