@@ -85,6 +85,7 @@ class AssertionAnswers:
 
     def __init__(self, document: Document, protocol: str) -> None:
         self.asker = Asker(document)
+        self._document = document
         self._questions = list(_list_questions(document, protocol))
         self._always: list[tuple[Question, str]] = []
         for question in self._questions:
@@ -101,16 +102,18 @@ class AssertionAnswers:
 
     def list_waiting(self, fates: Fates) -> set[Place]:
         """Return the senders that lack a connection which `always` promises."""
-        promised = set[Connection]().union(
-            *(one.connections for one, status in self._always if status == "holds")
-        )
+        promised = {*self._list_promised(one) for one, status in self._always if status == "holds"}
         return {connection.source for connection in promised - _list_connections(fates)}
+
+    def _list_promised(self, question: Question) -> list[Connection]:
+        return [one for one in question.connections if not _is_routed_inside(self._document, one)]
 
     def judge(self, probed: Probed, tally: Tally) -> None:
         self._judge_never(_list_connections(probed.arrivals), tally)
         made = _list_connections(probed.fates)
         for question, status in self._always:
-            failed = [one for one in question.connections if one not in made]
+            asked = self._list_promised(question) if status == "holds" else question.connections
+            failed = [one for one in asked if one not in made]
             complaint = f"{status} for {question.assertion}, and {failed[:1]} fails"
             if status == "undecided":
                 tally.leave_undecided("always")
@@ -214,6 +217,20 @@ def _is_ambiguous(document: Document, pair: tuple[Place, Place]) -> bool:
             return "through_host" not in find_router(document, other.namespace)
         if end.address == BRANCH_CLIENT:
             return find_router(document, other.namespace) != find_router(document, OFFICE)
+    return False
+
+
+def _is_routed_inside(document: Document, connection: Connection) -> bool:
+    """Check whether the file puts the address of an outside client behind an endpoint, as its next hop.
+
+    `always` then speaks of the machine there, and not of the client that uses the same address outside.
+    """
+    for end, other in permutations((connection.source, connection.receiver)):
+        if end.address in CLIENTS and not other.is_outside:
+            routes = find_router(document, other.namespace).get("routes", ())
+            hops = {route.get("via") for route in routes if is_within(end.address, route["to"])}
+            interfaces = list_interfaces(document).values()
+            return any(text.partition("/")[0] in hops for interface in interfaces for text in interface["ip"])
     return False
 
 
