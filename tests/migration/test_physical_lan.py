@@ -62,4 +62,4 @@ def test_the_lan_adds_no_more_to_the_pause_than_tunnels_and_one_mac_address_move
         print(f"added to the pause: {lan.added:.3f} s by the LAN, {tunnels.added:.3f} s by tunnels")
         assert lan.added < max(tunnels.added, 0) + ADDED
     finally:
-        hosts.run("hv3", "vswitchctl", "apply", str(hosts.file), "--yes")
+        hosts.run("hv3", "vswitchctl", "apply", str(hosts.file), "--yes", "--accept", "vm-mtu-changes")

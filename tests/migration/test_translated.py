@@ -89,7 +89,7 @@ def test_they_go_on_from_both_sides(hosts: GuestLab, tmp_path: Path) -> None:
                     if keys is shared:
                         check_that_probes_follow_the_vm(hosts, port)
     finally:
-        hosts.run("hv3", "vswitchctl", "apply", str(hosts.file), "--yes")
+        hosts.run("hv3", "vswitchctl", "apply", str(hosts.file), "--yes", "--accept", "vm-mtu-changes")
 
 
 def check_that_probes_follow_the_vm(hosts: GuestLab, port: int) -> None:
