@@ -15,8 +15,8 @@ add_port    One more namespace through the REST API, until all hosts have instal
 chain       The same until only the namespace's host has its flows, while the bystanders' daemons are paused.
             This approximates a site in which each host has its own processors.
 change_acl  One changed ACL through the REST API, until all hosts have installed its flows.
-idle        No command. It always runs, because its cost is subtracted from that of a bystander and of the
-            site in the other tasks. The time until the reply and that of an average daemon include it.
+idle        No command. This task always runs, because the other tasks subtract its cost from the CPU time
+            of a bystander and of the site. The CPU time until the reply and for each host includes that cost.
 idle_cost   The CPU time of an idle minute, for each second and host. This task has no rounds, so --rounds
             turns it off unless --tasks names it.
 

@@ -23,7 +23,7 @@ LINGER_SECONDS: Final = 0.03
 
 MAX_WAIT_SECONDS: Final = 2.0
 SHARE_SECONDS: Final = 0.5
-"""If urgent work goes on or hangs, readers alternately wait for `MAX_WAIT_SECONDS` and run for this long."""
+"""While urgent work lasts, readers run for this many seconds after each wait of `MAX_WAIT_SECONDS`."""
 
 
 class UrgentWork:

@@ -1,6 +1,6 @@
 """Run each task at once in a thread that an earlier task has left, because starting one costs more.
 
-Unlike those of ThreadPoolExecutor, the threads do not keep the process alive if a task hangs.
+A blocked task does not keep the process alive, as it would in a ThreadPoolExecutor.
 """
 
 import threading

@@ -20,7 +20,7 @@ Document = dict[str, Any]
 
 
 class Shape(NamedTuple):
-    """`endpoints` and `acls` count those of one tenant, whose endpoints are spread over two bridges.
+    """`endpoints` and `acls` are the numbers for each tenant. A tenant's endpoints use two bridges.
 
     With `has_unlike_tenants`, every third tenant has VPN clients, and every other one has IPv6 prefixes.
     """

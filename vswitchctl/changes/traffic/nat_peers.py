@@ -96,7 +96,7 @@ def _find_subnets(group: Group) -> Ranges:
 
 
 def with_sources_of(group: Group, packets: PacketSet, former: Group) -> PacketSet:
-    """Return the packets of the sender `former` as those of a group that has the same signature."""
+    """Give the packets of the sender `former` the subnets of `group`, which has the same signature."""
     behind = _find_subnets(former)
     if not behind or behind - packets.sources:
         return packets
